@@ -211,8 +211,8 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }} has given up replicating {{ $value }} versions."
-          description: Run undercroft replicate list for the cause, and after a remedy undercroft replicate resync.
+          summary: "{{ $labels.job }} has {{ $value }} changes that a replication target refuses."
+          description: Run undercroft replicate status for the cause, and after a remedy undercroft replicate resync.
       - alert: UndercroftWorkerFailing
         expr: avg_over_time(undercroft_worker_state{state="failed"}[10m]) > 0.5
         for: 30m

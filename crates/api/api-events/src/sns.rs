@@ -106,7 +106,7 @@ async fn attributes(call: &EventCall<'_>) -> ApiResult<Value> {
         attributes["push-endpoint"] = target.address.as_str().into();
         attributes["signing-secret"] =
             call.events.signing_secret(&target)?.unwrap_or_default().into();
-        if let Some(failure) = routes.iter().find_map(|route| route.status.state.failure.as_ref()) {
+        if let Some(failure) = routes.iter().find_map(|route| route.status.failure()) {
             attributes["LastError"] = failure.cause.as_str().into();
         }
     }

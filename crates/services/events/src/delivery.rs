@@ -153,16 +153,19 @@ impl FeedSink for EventSink {
         );
         let sent = match &self.receiver {
             EventReceiver::Queue(queue) => {
-                self.events.enqueue(queue, id, body).await.map_err(|it| it.to_string())
+                let queued = self.events.enqueue(queue, id, body).await;
+                queued.map(|()| DeliveryOutcome::Done).map_err(|it| it.to_string())
             }
             EventReceiver::Webhook(sender) => {
                 sender.send(&id, body, &*self.events.feeds.runtime.clock).await
             }
-            EventReceiver::Nats(publisher) => publisher.send(&id, &body).await,
+            EventReceiver::Nats(publisher) => {
+                publisher.send(&id, &body).await.map(|()| DeliveryOutcome::Done)
+            }
         };
-        let result = if sent.is_ok() { "delivered" } else { "failed" };
+        let result = if sent == Ok(DeliveryOutcome::Done) { "delivered" } else { "failed" };
         metrics::counter!("undercroft_event_deliveries_total", "result" => result).increment(1);
-        sent.map(|()| DeliveryOutcome::Done)
+        sent
     }
 
     async fn is_stale(&self) -> bool {

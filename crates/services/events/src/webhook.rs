@@ -5,8 +5,9 @@ use std::time::Duration;
 use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use feed::DeliveryOutcome;
 use http::HeaderValue;
-use outbound::webhook::{BearerToken, ReplyWait, WebhookMessage, WebhookSender};
+use outbound::webhook::{BearerToken, ReplyWait, WebhookError, WebhookMessage, WebhookSender};
 use outbound::{CallLimits, OutboundClient};
 use runtime::{Clock, Entropy};
 
@@ -16,6 +17,8 @@ use crate::targets::TargetSecrets;
 const SECRET_PREFIX: &str = "whsec_";
 const REPLY_WAIT: ReplyWait =
     ReplyWait::Drained(CallLimits { deadline: Duration::from_secs(15), reply_max_bytes: 16 << 10 });
+/// Statuses that concern the address, the token or the moment, and so every event alike.
+const OUTAGE_STATUSES: [u16; 11] = [401, 403, 404, 405, 407, 408, 410, 429, 502, 503, 504];
 
 pub(crate) struct SignedWebhook {
     sender: WebhookSender,
@@ -49,7 +52,7 @@ impl SignedWebhook {
         id: &str,
         body: String,
         clock: &dyn Clock,
-    ) -> Result<(), String> {
+    ) -> Result<DeliveryOutcome, String> {
         let timestamp = clock.now().seconds().to_string();
         let signature = signature(&self.key, id, &timestamp, &body);
         let mut message = WebhookMessage::new(body);
@@ -61,7 +64,18 @@ impl SignedWebhook {
             let value = HeaderValue::from_str(value).map_err(|error| error.to_string())?;
             message.headers.insert(name, value);
         }
-        self.sender.deliver(message, REPLY_WAIT).await.map_err(|error| error.to_string())
+        let Err(error) = self.sender.deliver(message, REPLY_WAIT).await else {
+            return Ok(DeliveryOutcome::Done);
+        };
+        // A webhook cannot be probed without an event, but any other error shows that its application runs.
+        match &error {
+            WebhookError::Status(_, status)
+                if !status.is_redirection() && !OUTAGE_STATUSES.contains(&status.as_u16()) =>
+            {
+                Ok(DeliveryOutcome::Stalled(error.to_string()))
+            }
+            _ => Err(error.to_string()),
+        }
     }
 }
 

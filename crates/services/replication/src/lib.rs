@@ -6,6 +6,9 @@
 //!
 //! Not here: the rules (`bucket-rules`), and the receiving side (`objects`, `api-s3`).
 
+mod blame;
+mod comparison;
+mod delivery;
 mod error;
 mod handle;
 mod limits;
@@ -15,6 +18,7 @@ mod rescan;
 mod setup;
 mod sink;
 mod target;
+mod task;
 mod turns;
 mod upload;
 mod verify;
@@ -25,4 +29,5 @@ pub use handle::{LinkStatus, NewLink, Replication, RuleOptions};
 pub use refusals::RefusalRecorder;
 pub use s3_client::Credentials;
 pub use target::{ReplicationTarget, TargetKind, TargetSweeper};
+pub use task::LinkTask;
 pub use verify::{VerifyPage, VersionDifference};

@@ -1,17 +1,19 @@
 //! Scans a bucket in place of entries that its feed lacks: first its versions, then its removals.
 
-use feed::{DeliveryOutcome, FeedRescan, RescanStep};
-use futures::{StreamExt as _, stream};
+use feed::{DeliveryOutcome, FeedRescan, FeedSink as _, ParkedEntry, ScanStep};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use object_records::name::REMOVED_KEPT_DAYS;
 use object_records::replica::ChangeCause;
 use object_records::version::VersionName;
-use objects::{Failure, ListRequest, VersionPage, VersionsRequest};
+use objects::{Failure, ListRequest, RemovedVersion, VersionPage, VersionsRequest};
 use serde::{Deserialize, Serialize};
 
-use crate::link::{OpenLink, SendReason};
-use crate::sink::{CONCURRENCY, LinkSink};
+use crate::link::OpenLink;
+use crate::sink::LinkSink;
+use crate::task::{LinkTask, TaskKind};
 
-const PAGE_VERSIONS: usize = 500;
+/// A scan parks a version that has stalled so often.
+const ATTEMPTS_MAX: u32 = 3;
 
 /// The key and the version behind which a listing continues.
 pub(crate) type ListingMark = Option<(String, String)>;
@@ -29,6 +31,7 @@ impl OpenLink {
     pub(crate) async fn list(
         &self,
         after: ListingMark,
+        max: usize,
     ) -> Result<(VersionPage, ListingMark), Failure> {
         let Some(source) = &self.source else { return Ok(Default::default()) };
         let (after, version) = after.unzip();
@@ -37,7 +40,7 @@ impl OpenLink {
             [only] => only.prefix.clone(),
             _ => String::new(),
         };
-        let list = ListRequest { prefix, after, max: PAGE_VERSIONS, ..ListRequest::default() };
+        let list = ListRequest { prefix, after, max, ..ListRequest::default() };
         let request =
             VersionsRequest { list, after_version: version.and_then(|it| VersionName::parse(&it)) };
         let mut page = Box::pin(self.engine.export_listing(source, &request)).await?;
@@ -50,7 +53,7 @@ impl OpenLink {
 }
 
 impl LinkSink {
-    pub(crate) async fn scan_page(&self, rescan: &FeedRescan) -> Result<RescanStep, String> {
+    pub(crate) async fn scan_page(&self, rescan: &FeedRescan) -> Result<ScanStep, String> {
         let age_days =
             self.link.clock.now().seconds().saturating_sub(rescan.since_ms.seconds()) / (24 * 3600);
         if !rescan.is_full && age_days >= REMOVED_KEPT_DAYS {
@@ -61,87 +64,105 @@ impl LinkSink {
         }
         let position =
             serde_json::from_value(rescan.position.clone()).unwrap_or(ScanPosition::Versions(None));
-        let (outcomes, next) = match position {
-            ScanPosition::Versions(after) => self.scan_versions(rescan, after).await?,
-            ScanPosition::Removals(after) => self.scan_removals(rescan, &after).await?,
-        };
-        let next = next.and_then(|next| serde_json::to_value(next).ok());
-        let mut step = RescanStep { next, scanned: outcomes.len() as u64, ..RescanStep::default() };
-        for outcome in outcomes {
-            step.refused.note(outcome?);
+        match position {
+            ScanPosition::Versions(after) => self.scan_versions(rescan, after).await,
+            ScanPosition::Removals(after) => self.scan_removals(rescan, &after).await,
         }
-        Ok(step)
+    }
+
+    /// Returns the entry to park if the task fails alone.
+    pub(crate) async fn attempt_in_scan(
+        &self,
+        task: LinkTask,
+    ) -> Result<Option<ParkedEntry>, String> {
+        self.insist(&task, || self.attempt(&task)).await
+    }
+
+    async fn insist<F>(
+        &self,
+        task: &LinkTask,
+        attempt: impl Fn() -> F,
+    ) -> Result<Option<ParkedEntry>, String>
+    where
+        F: Future<Output = Result<DeliveryOutcome, String>>,
+    {
+        let mut attempts = 1;
+        loop {
+            match Box::pin(attempt()).await? {
+                DeliveryOutcome::Stalled(_) if attempts < ATTEMPTS_MAX => attempts += 1,
+                outcome => return Ok(task.to_parked(outcome, self.link.clock.now())),
+            }
+        }
     }
 
     async fn scan_versions(
         &self,
         rescan: &FeedRescan,
         after: ListingMark,
-    ) -> Result<ScannedPage, String> {
-        let (page, next) = self.link.list(after).await.map_err(|error| error.to_string())?;
-        let reason = SendReason::Scanned { revives: rescan.revives };
+    ) -> Result<ScanStep, String> {
+        let listed = self.link.list(after, self.feeds.tuning.page_entries).await;
+        let (page, next) = listed.map_err(|error| error.to_string())?;
         // The oldest first, so that a key's current version at the target only moves forward.
-        let versions =
-            page.versions.iter().rev().map(|listed| (listed.key().to_owned(), listed.name));
-        let sends = Vec::from_iter(versions).into_iter().map(|(key, name)| async move {
-            self.sync(&key, name, reason, |found, rule| {
-                let facts = found.version.replication();
-                let is_sent =
-                    facts.cause != ChangeCause::Replica || rule.replica_changes == Some(true);
-                rescan.is_full
-                    || (found.revision > rescan.after
-                        && rule.covers(facts.written_under)
-                        && is_sent)
-            })
-            .await
-        });
-        let next = if next.is_some() {
-            ScanPosition::Versions(next)
-        } else {
-            ScanPosition::Removals(String::new())
+        let listed = page.versions.iter().rev();
+        let sends = Vec::from_iter(listed.map(|it| self.scan_version(rescan, it.key(), it.name)));
+        let next = match next {
+            Some(_) => ScanPosition::Versions(next),
+            None => ScanPosition::Removals(String::new()),
         };
-        Ok((until_failures(sends.collect()).await, Some(next)))
+        self.finish_page(sends, Some(next)).await
     }
 
-    async fn scan_removals(&self, rescan: &FeedRescan, after: &str) -> Result<ScannedPage, String> {
-        let Some(source) = &self.link.source else { return Ok((Vec::new(), None)) };
+    async fn scan_version(
+        &self,
+        rescan: &FeedRescan,
+        key: &str,
+        name: VersionName,
+    ) -> Result<Option<ParkedEntry>, String> {
+        let _turn = self.link.turns.take(key).await;
+        let Some(version) = self.find(key, Some(name)).await? else { return Ok(None) };
+        let is_due = version.found.revision > rescan.after
+            && version.is_covered()
+            && version.shares_changes();
+        if !rescan.is_full && !is_due {
+            return Ok(None);
+        }
+        let kind = if rescan.revives { TaskKind::Revived } else { TaskKind::Scanned };
+        let task = version.task(kind);
+        self.insist(&task, || self.send(&version, kind)).await
+    }
+
+    async fn scan_removals(&self, rescan: &FeedRescan, after: &str) -> Result<ScanStep, String> {
+        let Some(source) = &self.link.source else { return Ok(ScanStep::default()) };
         let after = types::hex::decode(after).unwrap_or_default();
-        let mut page = self
-            .link
-            .engine
-            .export_removals(source, &after)
-            .await
-            .map_err(|error| error.to_string())?;
-        // A removal from before the rule stays here: the target may be the copy from which it is to be undone.
-        page.versions.retain(|removed| {
-            let rule =
-                self.link.rule_of_key(&removed.key).filter(|rule| rule.deletes == Some(true));
-            removed.revision > rescan.after
-                && rule.is_some_and(|rule| removed.revision.0 >= rule.deletes_since)
-        });
-        let sends =
-            page.versions.into_iter().map(|it| async move { self.remove(&it.key, it.name).await });
-        Ok((
-            until_failures(sends.collect()).await,
-            page.next.map(|next| ScanPosition::Removals(types::hex::encode(&next))),
-        ))
+        let page = self.link.engine.export_removals(source, &after).await;
+        let page = page.map_err(|error| error.to_string())?;
+        let mut sends = Vec::new();
+        for RemovedVersion { key, name, cause, revision } in page.versions {
+            let task = LinkTask { key, name, kind: TaskKind::Removed, revision };
+            // A restored site has forgotten its own removals, so an operator's resync returns them.
+            let is_due =
+                revision > rescan.after && (rescan.is_full || cause == ChangeCause::Client);
+            if is_due && self.sends_removal(&task) {
+                sends.push(self.attempt_in_scan(task));
+            }
+        }
+        let next = page.next.map(|next| ScanPosition::Removals(types::hex::encode(&next)));
+        self.finish_page(sends, next).await
     }
-}
 
-type ScannedPage = (Vec<Result<DeliveryOutcome, String>>, Option<ScanPosition>);
-
-/// Runs `sends` side by side. It goes on after a few failures, which may concern single versions.
-async fn until_failures<F>(sends: Vec<F>) -> Vec<Result<DeliveryOutcome, String>>
-where
-    F: Future<Output = Result<DeliveryOutcome, String>>,
-{
-    let (mut running, mut outcomes, mut failures) =
-        (stream::iter(sends).buffer_unordered(CONCURRENCY), Vec::new(), 0);
-    while failures < CONCURRENCY
-        && let Some(outcome) = running.next().await
-    {
-        failures = if outcome.is_err() { failures + 1 } else { 0 };
-        outcomes.push(outcome);
+    /// Only a failure of the whole link repeats the page.
+    async fn finish_page(
+        &self,
+        sends: Vec<impl Future<Output = Result<Option<ParkedEntry>, String>>>,
+        next: Option<ScanPosition>,
+    ) -> Result<ScanStep, String> {
+        let next = next.and_then(|next| serde_json::to_value(next).ok());
+        let mut step = ScanStep { next, ..ScanStep::default() };
+        let mut running = stream::iter(sends).buffer_unordered(self.concurrency());
+        while let Some(failed) = running.try_next().await? {
+            step.tally.scanned += 1;
+            step.failed.extend(failed);
+        }
+        Ok(step)
     }
-    outcomes
 }

@@ -1,22 +1,18 @@
 //! Compares both sides of a link, a page at a time: first each version of the source with the target's answer to HEAD,
-//! then the target's listing with the source. It reads no bodies; each upload was verified against its MD5.
+//! then the target's listing with the source. It reads bodies only where the target's ETag is no digest.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use http::Method;
-use object_records::object::Object;
 use object_records::version::VersionName;
-use objects::Tags;
-use outbound::HttpReply;
-use s3_client::{RemoteVersion, S3Error, parse_xml};
+use s3_client::{RemoteVersion, S3Error};
 use serde::{Deserialize, Serialize};
 use time::format_description::well_known::Rfc3339;
 
+use crate::blame::LinkProber;
 use crate::error::ReplicationError;
 use crate::handle::{LinkStatus, Replication, no_rule};
-use crate::link::{OpenLink, is_same};
+use crate::link::{Evidence, OpenLink, TargetState};
 use crate::rescan::ListingMark;
 use crate::sink::CONCURRENCY;
-use crate::wire;
 
 /// One page of a comparison.
 #[derive(Debug, Default)]
@@ -25,6 +21,8 @@ pub struct VerifyPage {
     pub compared: u64,
     /// The versions that differ.
     pub differences: Vec<VersionDifference>,
+    /// The versions that this kind of target cannot store, wholly or in part.
+    pub omissions: Vec<VersionDifference>,
     /// The position of the next page; `None` at the end.
     pub next: Option<String>,
 }
@@ -37,7 +35,7 @@ pub struct VersionDifference {
     /// Its id.
     pub version: String,
     /// The difference, such as `missing at the target`.
-    pub what: &'static str,
+    pub what: String,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -46,27 +44,12 @@ enum VerifyPosition {
     Target(ListingMark),
 }
 
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-struct TagDocument {
-    tag_set: TagList,
+/// The finding about a version that a rule selects.
+enum VersionFinding {
+    Equal,
+    Omission(VersionDifference),
+    Difference(VersionDifference),
 }
-
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-struct TagList {
-    tag: Vec<TagPair>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-struct TagPair {
-    key: String,
-    value: String,
-}
-
-/// The finding about one version; `None` if no rule selects it.
-type VersionFinding = Option<Option<&'static str>>;
 
 fn unreadable(error: S3Error) -> ReplicationError {
     ReplicationError::Target("read the target", error)
@@ -96,123 +79,118 @@ impl Replication {
             )
             .await?;
         let position = position.map_or(Ok(VerifyPosition::Source(None)), serde_json::from_str);
-        let (findings, next, is_source) = match position
-            .map_err(|_| ReplicationError::invalid("the position is malformed"))?
-        {
+        match position.map_err(|_| ReplicationError::invalid("the position is malformed"))? {
             VerifyPosition::Source(after) => {
-                let (page, next) = link.list(after).await?;
-                let names =
-                    Vec::from_iter(page.versions.iter().map(|it| (it.key().to_owned(), it.name)));
-                let checks =
-                    stream::iter(names).map(|(key, name)| Box::pin(link.compare_own(key, name)));
-                let last = link.keeps_ids().then_some(VerifyPosition::Target(None));
-                let next = if next.is_some() { Some(VerifyPosition::Source(next)) } else { last };
-                (checks.buffered(CONCURRENCY).try_collect::<Vec<_>>().await?, next, true)
+                link.verify_source(after, self.feeds.tuning.page_entries).await
             }
-            VerifyPosition::Target(after) => {
-                let query = s3_client::VersionQuery { after: after.clone(), ..Default::default() };
-                let page = link.client.list_versions(&query).await.map_err(unreadable)?;
-                let checks =
-                    stream::iter(page.versions).map(|listed| Box::pin(link.compare_listed(listed)));
-                let next = page.next.map(|next| VerifyPosition::Target(Some(next)));
-                (checks.buffered(CONCURRENCY).try_collect::<Vec<_>>().await?, next, false)
-            }
-        };
-        let compared =
-            findings.iter().filter(|(.., finding)| is_source && finding.is_some()).count() as u64;
-        let difference = |(key, version, finding): (_, _, VersionFinding)| {
-            Some(VersionDifference { key, version, what: finding?? })
-        };
-        let next = next.and_then(|next| serde_json::to_string(&next).ok());
-        Ok(VerifyPage {
-            compared,
-            differences: findings.into_iter().filter_map(difference).collect(),
-            next,
-        })
+            VerifyPosition::Target(after) => link.verify_target(after).await,
+        }
+    }
+}
+
+impl VerifyPage {
+    fn before(next: Option<VerifyPosition>) -> Self {
+        Self { next: next.and_then(|next| serde_json::to_string(&next).ok()), ..Self::default() }
     }
 }
 
 impl OpenLink {
+    async fn verify_source(
+        &self,
+        after: ListingMark,
+        max: usize,
+    ) -> Result<VerifyPage, ReplicationError> {
+        let (listing, next) = self.list(after, max).await?;
+        let mut page = VerifyPage::before(match next {
+            Some(_) => Some(VerifyPosition::Source(next)),
+            None => self.keeps_ids().then_some(VerifyPosition::Target(None)),
+        });
+        let prober = LinkProber::default();
+        let listed = listing.versions.iter();
+        let checks =
+            Vec::from_iter(listed.map(|it| Box::pin(self.compare_own(&prober, it.key(), it.name))));
+        let mut checks = stream::iter(checks).buffered(CONCURRENCY);
+        while let Some(finding) = checks.try_next().await? {
+            match finding {
+                None => continue,
+                Some(VersionFinding::Equal) => {}
+                Some(VersionFinding::Omission(omission)) => page.omissions.push(omission),
+                Some(VersionFinding::Difference(difference)) => page.differences.push(difference),
+            }
+            page.compared += 1;
+        }
+        Ok(page)
+    }
+
+    async fn verify_target(&self, after: ListingMark) -> Result<VerifyPage, ReplicationError> {
+        let query = s3_client::VersionQuery { after, ..Default::default() };
+        let listing = self.client.list_versions(&query).await.map_err(unreadable)?;
+        let mut page =
+            VerifyPage::before(listing.next.map(|next| VerifyPosition::Target(Some(next))));
+        let checks =
+            stream::iter(listing.versions).map(|listed| Box::pin(self.compare_listed(listed)));
+        let findings: Vec<_> = checks.buffered(CONCURRENCY).try_collect().await?;
+        page.differences.extend(findings.into_iter().flatten());
+        Ok(page)
+    }
+
     async fn compare_own(
         &self,
-        key: String,
-        name: VersionName,
-    ) -> Result<(String, String, VersionFinding), ReplicationError> {
-        let found = self.read(&key, Some(name)).await?;
-        let found = found.filter(|it| {
-            (it.is_head || self.keeps_ids()) && self.rule_for(&key, &it.version).is_some()
-        });
-        let finding = match found.as_ref().map(|found| found.version.object()) {
-            None => None,
-            Some(_) if found.as_ref().is_some_and(|found| found.needs_customer_key()) => {
-                Some(Some("never sent: only its writer has its key (SSE-C)"))
-            }
-            Some(None) => Some(
-                (!self.has_marker(&key, name).await.map_err(unreadable)?)
-                    .then_some("marker missing at the target"),
-            ),
-            Some(Some(object)) => {
-                Some(self.compare_object(&key, name, object).await.map_err(unreadable)?)
-            }
-        };
-        Ok((key, name.to_string(), finding))
-    }
-
-    async fn compare_object(
-        &self,
+        prober: &LinkProber,
         key: &str,
         name: VersionName,
-        object: &Object,
-    ) -> Result<Option<&'static str>, S3Error> {
-        let Some(reply) = self.head(key, name).await? else {
-            return Ok(Some("missing at the target"));
+    ) -> Result<Option<VersionFinding>, ReplicationError> {
+        let Some(found) = self.read(key, Some(name)).await? else { return Ok(None) };
+        let Some(rule) = self.rule_for(key, &found.version) else { return Ok(None) };
+        let facts = found.version.replication();
+        let named = |what: &str| VersionDifference {
+            key: key.to_owned(),
+            version: name.to_string(),
+            what: what.to_owned(),
         };
-        if !is_same(&reply, object) {
-            return Ok(Some("other size or ETag"));
+        let differs = |what: &str| VersionFinding::Difference(named(what));
+        if !found.is_head && !self.keeps_ids() {
+            let has_failed = facts.failed_slots >> rule.slot & 1 == 1;
+            return Ok(
+                has_failed.then(|| VersionFinding::Omission(named("noncurrent, and only here")))
+            );
         }
-        if !self.has_lock_of(&reply, object) {
-            return Ok(Some("other lock"));
+        if found.needs_customer_key() {
+            return Ok(Some(differs("never sent: only its writer has its key (SSE-C)")));
         }
-        if object.tags.is_empty() && !reply.headers.contains_key("x-amz-tagging-count") {
-            return Ok(None);
-        }
-        let document = self.request(Method::GET, key, name).query("tagging", "").send().await?.body;
-        let tags = parse_xml::<TagDocument>(&document)?
-            .tag_set
-            .tag
-            .into_iter()
-            .map(|tag| (tag.key, tag.value));
-        // The reader of XML trims text.
-        let own =
-            object.tags.iter().map(|(key, value)| (key.trim().to_owned(), value.trim().to_owned()));
-        let trimmed = tags.map(|(key, value)| (key.trim().to_owned(), value.trim().to_owned()));
-        Ok((Tags::from_iter(trimmed) != Tags::from_iter(own)).then_some("other tags"))
-    }
-
-    /// The target may have a longer retention, by its own default.
-    fn has_lock_of(&self, reply: &HttpReply, object: &Object) -> bool {
-        let text = |name| {
-            reply.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
+        let state = match Box::pin(self.inspect(key, &found, Evidence::Bytes)).await {
+            Ok(state) => state,
+            Err(error) => {
+                let outage =
+                    |cause| ReplicationError::invalid(format!("cannot read the target: {cause}"));
+                prober.require_working(self, &error).await.map_err(outage)?;
+                return Ok(Some(differs(&format!("cannot be compared: {error}"))));
+            }
         };
-        let until_s = nanos_of(text("x-amz-object-lock-retain-until-date")).unwrap_or_default()
-            / 1_000_000_000;
-        let is_retained =
-            object.lock.retention.filter(|it| it.until > self.clock.now()).is_none_or(|own| {
-                until_s >= own.until.seconds().into()
-                    && [wire::mode_name(own.mode), "COMPLIANCE"]
-                        .contains(&text("x-amz-object-lock-mode"))
-            });
-        is_retained
-            && (text("x-amz-object-lock-legal-hold") == "ON")
-                == (object.lock.legal_hold == Some(true))
+        Ok(Some(match state {
+            TargetState::Holds => VersionFinding::Equal,
+            TargetState::HoldsWithout(what) => {
+                VersionFinding::Omission(named(&format!("kept without {what}")))
+            }
+            TargetState::Unproven => differs("cannot be compared: its ETag there is no digest"),
+            TargetState::Stale(what) | TargetState::Other(what) => differs(what),
+            TargetState::Deleted => differs("missing at the target, which has deleted it"),
+            TargetState::Expired => {
+                differs("missing at the target, whose lifecycle has expired it")
+            }
+            TargetState::Lacks | TargetState::Missing => match found.version.object() {
+                Some(_) => differs("missing at the target"),
+                None => differs("marker missing at the target"),
+            },
+        }))
     }
 
     async fn compare_listed(
         &self,
         listed: RemoteVersion,
-    ) -> Result<(String, String, VersionFinding), ReplicationError> {
+    ) -> Result<Option<VersionDifference>, ReplicationError> {
         let RemoteVersion { key, version_id, is_latest, last_modified, .. } = listed;
-        let Some(rule) = self.rule_of_key(&key) else { return Ok((key, version_id, None)) };
+        let Some(rule) = self.rule_of_key(&key) else { return Ok(None) };
         let is_mirror = rule.deletes == Some(true) && rule.sends_markers();
         let name = VersionName::parse(&version_id)
             .filter(|_| key.len() <= types::limits::OBJECT_KEY_MAX_BYTES);
@@ -233,6 +211,10 @@ impl OpenLink {
                 (is_mirror && is_latest && !own.is_head).then_some("current only at the target")
             }
         };
-        Ok((key, version_id, Some(finding)))
+        Ok(finding.map(|what| VersionDifference {
+            key,
+            version: version_id,
+            what: what.to_owned(),
+        }))
     }
 }

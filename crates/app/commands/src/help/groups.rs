@@ -37,7 +37,16 @@ pub(super) const COMMANDS: &[(&str, &[&str])] = &[
 pub(super) const SETTINGS: &[(&str, &[&str])] = &[
     (
         "Drives and memory",
-        &["data", "keep-free", "scrub", "repair", "memory", "object-cache", "feed-limit"],
+        &[
+            "data",
+            "keep-free",
+            "scrub",
+            "repair",
+            "memory",
+            "object-cache",
+            "feed-limit",
+            "compare-replicas",
+        ],
     ),
     ("Cluster", &["config", "node", "zone", "role", "join"]),
     ("Console sign-in with OIDC", &["console-oidc"]),

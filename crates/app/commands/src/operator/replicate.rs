@@ -3,17 +3,17 @@
 use std::fmt::{self, Write as _};
 use std::path::PathBuf;
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use clap::{Args, Subcommand};
 use control::buckets::links::{
-    AddLink, LinkComparison, LinkDifference, LinkInfo, ListLinks, RemoveLink, ResyncLink,
-    VerifyLink,
+    AddLink, LinkComparison, LinkDifference, LinkInfo, ListLinks, ParkedChange, RemoveLink,
+    ResyncLink, VerifyLink,
 };
 use control::metadata::SecretUrl;
 use types::units::{ByteSize, TimeSpan};
 
 use super::CallArgs;
-use super::document::read_as;
+use super::remote_keys::RemoteKey;
 use super::tables::{Row, columns, readable, table};
 use crate::output::{self, Render, cell};
 
@@ -30,9 +30,11 @@ pub enum ReplicateCommand {
     Add(Box<AddLinkArgs>),
     /// List the targets and their backlog.
     List(CallArgs),
+    /// Show the parked changes and the last comparison.
+    Status(LinkStatusArgs),
     /// Compare a bucket with its target.
     ///
-    /// Compares ids, dates, sizes, ETags, tags and locks. Exits with 1 if a version differs.
+    /// Compares ids, dates, sizes, ETags, headers, tags and locks. Exits with 1 if a version differs.
     Verify(LinkArgs),
     /// Send every version that the target lacks.
     Resync(ResyncArgs),
@@ -52,6 +54,15 @@ pub struct LinkArgs {
     call: CallArgs,
 }
 
+/// `replicate status`.
+#[derive(Debug, Args)]
+pub struct LinkStatusArgs {
+    /// Bucket on this site. [default: all]
+    bucket: Option<String>,
+    #[command(flatten)]
+    call: CallArgs,
+}
+
 /// `replicate add`.
 #[derive(Debug, Args)]
 pub struct AddLinkArgs {
@@ -60,7 +71,7 @@ pub struct AddLinkArgs {
     to: String,
     /// File with a key of the target, or - for standard input.
     ///
-    /// It may hold ID:SECRET, the output of `key create`, or the two lines of an AWS credentials file.
+    /// It may hold ID:SECRET, the output of `key create`, or one profile of an AWS credentials file.
     #[arg(long, value_name = "FILE")]
     key_file: PathBuf,
     /// Copy only keys that begin with this.
@@ -107,6 +118,7 @@ impl ReplicateCommand {
         match self {
             Self::Add(args) => args.run(),
             Self::List(call) => call.run(ListLinks),
+            Self::Status(args) => status(&args),
             Self::Verify(link) => verify(&link),
             Self::Resync(ResyncArgs { revive, link: LinkArgs { bucket, name, call } }) => {
                 call.run(ResyncLink { bucket, name, revives: revive })
@@ -116,9 +128,10 @@ impl ReplicateCommand {
                 if call.json {
                     return output::print(&removed, true);
                 }
-                let LinkInfo { bucket, url, backlog, .. } = removed;
-                let unsent = if backlog.pending > 0 {
-                    format!(" {} changes were not sent.", backlog.pending)
+                let LinkInfo { bucket, url, backlog, failed, .. } = removed;
+                let unsent = backlog.pending + failed;
+                let unsent = if unsent > 0 {
+                    format!(" {unsent} changes were not sent.")
                 } else {
                     String::new()
                 };
@@ -132,14 +145,20 @@ impl ReplicateCommand {
 
 impl AddLinkArgs {
     fn run(self) -> anyhow::Result<()> {
-        let (access_key_id, secret) = read_key(&self.key_file)?;
+        let RemoteKey { credentials, region } = RemoteKey::of_file(&self.key_file)?;
+        if credentials.session_token.is_some() {
+            eprintln!(
+                "undercroft: this key is temporary. Before it expires, give a new one with --replace"
+            );
+        }
         self.link.call.run(AddLink {
             bucket: self.link.bucket,
             url: SecretUrl(self.to),
-            access_key_id,
-            secret_access_key: SecretUrl(secret),
+            access_key_id: credentials.access_key_id,
+            secret_access_key: SecretUrl(credentials.secret_access_key),
+            session_token: credentials.session_token.map(SecretUrl),
             name: self.link.name,
-            region: self.region,
+            region: self.region.or(region),
             kind: serde_json::from_value(self.kind.into())?,
             prefix: self.prefix,
             class: self.class,
@@ -151,43 +170,53 @@ impl AddLinkArgs {
     }
 }
 
-/// The id and the secret in a file.
-pub(crate) fn read_key(file: &std::path::Path) -> anyhow::Result<(String, String)> {
-    parse_key(&read_as("key", file)?).with_context(|| {
-        format!(
-            "{} must hold exactly one key: ID:SECRET, or the output of `undercroft key create`",
-            file.display()
-        )
-    })
+fn status(LinkStatusArgs { bucket, call }: &LinkStatusArgs) -> anyhow::Result<()> {
+    let mut links = call.ask(&ListLinks)?;
+    if let Some(bucket) = bucket {
+        links.retain(|link| link.bucket == *bucket);
+        ensure!(
+            !links.is_empty(),
+            "the bucket {bucket} has no target: `undercroft replicate list` shows the targets"
+        );
+    }
+    if call.json || links.is_empty() {
+        return output::print(&links, call.json);
+    }
+    let sections: Result<Vec<_>, _> = links.iter().map(describe).collect();
+    output::write(sections?.join("\n").as_bytes())
 }
 
-/// Finds the id and the secret under their usual names, in JSON, INI, shell or plain text.
-fn parse_key(text: &str) -> Option<(String, String)> {
-    let lines =
-        text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
-    let lines = Vec::from_iter(lines);
-    let fields = lines
-        .iter()
-        .flat_map(|line| line.split(['{', ',', '}']))
-        .filter_map(|it| it.split_once([':', '=']));
-    let (mut ids, mut secrets) = (Vec::new(), Vec::new());
-    for (name, value) in fields {
-        let name = name.to_ascii_lowercase().replace(|it: char| !it.is_ascii_alphabetic(), "");
-        let value = value.trim().trim_matches(['"', '\'']).to_owned();
-        match name.trim_start_matches("export").trim_start_matches("aws") {
-            "accesskey" | "accesskeyid" | "miniorootuser" => ids.push(value),
-            "secretkey" | "secretaccesskey" | "miniorootpassword" => secrets.push(value),
-            _ => {}
-        }
+fn describe(link: &LinkInfo) -> Result<String, fmt::Error> {
+    let LinkInfo { bucket, url, state, parked, backlog, .. } = link;
+    let mut out =
+        format!("{bucket} to {url}: {state}; {} pending, {parked} parked.\n", backlog.pending);
+    if let Some(cause) = &backlog.error {
+        writeln!(out, "It fails: {}", cell(cause))?;
     }
-    let (id, secret) = match (&ids[..], &secrets[..], &lines[..]) {
-        ([id], [secret], _) => (id.as_str(), secret.as_str()),
-        ([], [], [line]) => line.split_once([':', ' ', '\t'])?,
-        ([], [], [id, secret]) => (*id, *secret),
-        _ => return None,
+    if link.failed > *parked {
+        writeln!(
+            out,
+            "An earlier release has given up {} changes: run `undercroft replicate resync {bucket}`.",
+            link.failed
+        )?;
+    }
+    table(&link.parked_changes, &mut out)?;
+    if *parked > link.parked_changes.len() as u64 {
+        writeln!(out, "`undercroft replicate verify {bucket}` lists more.")?;
+    }
+    let Some(last) = &link.comparison else {
+        return Ok(out + "No background comparison has ended yet.\n");
     };
-    let (id, secret) = (id.trim().to_owned(), secret.trim().to_owned());
-    (!id.is_empty() && !id.contains([':', ' ']) && !secret.is_empty()).then_some((id, secret))
+    let ended = types::UnixMillis(last.ended_ms).to_rfc3339_seconds().unwrap_or_default();
+    writeln!(
+        out,
+        "The last comparison ended at {ended}: {} versions, {} sent again, {} in doubt.",
+        last.compared, last.sent, last.in_doubt
+    )?;
+    for doubt in &last.doubts {
+        writeln!(out, "  {}", cell(doubt))?;
+    }
+    Ok(out)
 }
 
 fn verify(LinkArgs { bucket, name, call }: &LinkArgs) -> anyhow::Result<()> {
@@ -201,6 +230,7 @@ fn verify(LinkArgs { bucket, name, call }: &LinkArgs) -> anyhow::Result<()> {
         (differing, pages) = (differing + page.differences.len(), pages + 1);
         all.differences
             .extend(page.differences.into_iter().take(LISTED_MAX - all.differences.len()));
+        all.omissions.extend(page.omissions.into_iter().take(LISTED_MAX - all.omissions.len()));
         (all.compared, all.is_behind, all.next) =
             (all.compared + page.compared, all.is_behind || page.is_behind, page.next);
         if all.next.is_none() {
@@ -224,11 +254,18 @@ fn verify(LinkArgs { bucket, name, call }: &LinkArgs) -> anyhow::Result<()> {
 }
 
 columns!(LinkDifference: key, version, difference);
+columns!(ParkedChange: key, version, change, cause);
 
 impl Render for LinkComparison {
     fn render(&self, out: &mut String) -> fmt::Result {
-        table(&self.differences, out)?;
-        let verdict = if self.differences.is_empty() { "; both sides are equal" } else { "" };
+        table(self.differences.iter().chain(&self.omissions), out)?;
+        let verdict = if !self.differences.is_empty() {
+            ""
+        } else if self.omissions.is_empty() {
+            "; both sides are equal"
+        } else {
+            "; the target lacks only what is listed above, which it cannot store"
+        };
         writeln!(out, "Compared {} versions{verdict}.", self.compared)
     }
 }
@@ -247,6 +284,7 @@ impl Row for LinkInfo {
             ("lag", TimeSpan::from_secs(self.backlog.lag_s).to_string()),
             ("scanned", cell(&self.scanned)),
             ("failed", cell(&self.failed)),
+            ("parked", cell(&self.parked)),
             ("bandwidth", cell(&self.bandwidth.map(|limit| format!("{}/s", ByteSize(limit))))),
         ]
     }
@@ -255,8 +293,13 @@ impl Row for LinkInfo {
         let link = format!("the replication of {} to {}", self.bucket, self.url);
         let failure =
             self.backlog.error.as_ref().map(|cause| format!("{link} fails: {}", cell(cause)));
-        failure
-            .or_else(|| Some(format!("{link} last gave up {}", cell(self.last_failure.as_ref()?))))
+        let refusal = self
+            .last_failure
+            .as_ref()
+            .map(|example| format!("{link} has refused changes, such as {}", cell(example)));
+        let unversioned =
+            format!("{} keeps no versions, so deletes and overwrites there are final", self.url);
+        failure.or(refusal).or(self.doubt_note()).or(self.is_unversioned.then_some(unversioned))
     }
 }
 
@@ -266,34 +309,9 @@ impl Render for LinkInfo {
         if self.kind == "s3" {
             writeln!(out, "\nThis target makes its own version ids and dates.")?;
         }
+        if self.is_unversioned {
+            writeln!(out, "It keeps no versions, so deletes and overwrites there are final.")?;
+        }
         writeln!(out, "\n`undercroft replicate list` shows the progress.")
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_key_is_read_as_people_save_it() {
-        for text in [
-            "ID:s/e+c=\n",
-            "# west\r\nID s/e+c=\r\n",
-            "ID\ns/e+c=",
-            "[west]\naws_access_key_id = ID\naws_secret_access_key = s/e+c=\n",
-            "export AWS_ACCESS_KEY_ID='ID'\nexport AWS_SECRET_ACCESS_KEY=\"s/e+c=\"",
-            r#"{"tenant":"1","access_key_id":"ID","secret_access_key":"s/e+c=","bearer_token":"t"}"#,
-            "Tenant:  1\nAccess key:  ID\nSecret access key:  s/e+c=\n\nKeep them now: they cannot be shown again.",
-        ] {
-            assert_eq!(parse_key(text), Some(("ID".to_owned(), "s/e+c=".to_owned())), "{text}");
-        }
-        for text in [
-            "",
-            "ID",
-            "aws_access_key_id = ID",
-            "accessKey=A\nsecretKey=a\naccessKey=B\nsecretKey=b",
-        ] {
-            assert_eq!(parse_key(text), None, "{text}");
-        }
     }
 }

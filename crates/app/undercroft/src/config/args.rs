@@ -282,6 +282,12 @@ pub(crate) struct ServerArgs {
     /// lost, and replication resyncs.
     #[arg(long, value_name = "N", env = "UNDERCROFT_FEED_LIMIT", default_value_t = 2_000_000, value_parser = clap::value_parser!(u64).range(100..))]
     pub(crate) feed_limit: u64,
+    /// Pause between two comparisons of a bucket with its replicas; 0s turns them off.
+    #[arg(long, value_name = "TIME", env = "UNDERCROFT_COMPARE_REPLICAS", default_value = "1d", value_parser = long_time)]
+    pub(crate) compare_replicas: Duration,
+    /// Shrink the windows, pages and pauses of events and replication, to test them.
+    #[arg(long, hide = true)]
+    pub(crate) small_feeds: bool,
     /// Act as a release with this format, to test upgrades.
     #[arg(long, value_name = "N", hide = true, default_value_t = membership::version::SPEAKS)]
     pub(crate) speaks: u32,

@@ -136,6 +136,8 @@ pub(crate) struct ServerConfig {
     pub(crate) usage_hour: Option<Duration>,
     /// See [`ServerArgs::feed_limit`].
     pub(crate) feed_limit: u64,
+    /// The sizes and pauses of events and replication.
+    pub(crate) feed_tuning: feed::FeedTuning,
     /// See [`ServerArgs::backups`].
     pub(crate) backups: Option<control::backups::BackupSchedule>,
     /// See [`ServerArgs::scrub_pass`].
@@ -302,6 +304,14 @@ impl ServerConfig {
             lifecycle_day: None,
             usage_hour: server.usage_hour,
             feed_limit: server.feed_limit,
+            feed_tuning: feed::FeedTuning {
+                comparison_pause: server.compare_replicas,
+                ..if server.small_feeds {
+                    feed::FeedTuning::SMALL
+                } else {
+                    feed::FeedTuning::STANDARD
+                }
+            },
             backups: server.backups.schedule()?,
             scrub_pass: server.scrub_pass,
             repair_after: server.repair_after,

@@ -178,6 +178,7 @@ fn events_handle(
         kv: start.cluster.kv.clone(),
         writer: writer.clone(),
         runtime: start.runtime.clone(),
+        tuning: config.feed_tuning,
     };
     let events =
         events::Events::new(feeds, &config.region, keychain.clone(), &start.auditing.outbound);

@@ -110,6 +110,9 @@ pub struct FeedBacklog {
     pub pending: u64,
     /// The age of the oldest of them in seconds.
     pub lag_s: u64,
+    /// Those of them that are parked, because they fail although the target works.
+    #[serde(default)]
+    pub stalled: u64,
     /// Changes that left the feed unread, because it was full.
     pub dropped: u64,
     /// The time of the last drop, in milliseconds since 1970.
@@ -312,14 +315,16 @@ impl EventTargetInfo {
 
 impl FeedBacklog {
     pub(crate) fn of(status: &ConsumerStatus) -> Self {
-        let (gap, failure) = (status.state.gap, status.state.failure.as_ref());
+        let gap = status.state.gap;
+        let failure = status.failure();
         Self {
             pending: status.pending,
+            stalled: status.parked.stalled,
             lag_s: status.lag_s,
             dropped: gap.map_or(0, |gap| gap.entries),
             dropped_at_ms: gap.map(|gap| gap.at_ms.0),
-            failing_since_ms: failure.map(|failure| failure.since_ms.0),
-            error: failure.map(|failure| failure.cause.clone()),
+            failing_since_ms: failure.as_ref().map(|failure| failure.since_ms.0),
+            error: failure.map(|failure| failure.cause),
         }
     }
 

@@ -1,7 +1,9 @@
 //! Operations on replication, and its part in health. A link is one bucket and one of its targets.
 
+use feed::{ComparisonState, ParkedEntry, ParkingClass};
 use replication::{
-    Credentials, LinkStatus, NewLink, Replication, ReplicationError, RuleOptions, TargetKind,
+    Credentials, LinkStatus, LinkTask, NewLink, Replication, ReplicationError, RuleOptions,
+    TargetKind, VersionDifference,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -31,6 +33,10 @@ pub struct AddLink {
     /// That key's secret.
     #[schemars(with = "String")]
     pub secret_access_key: SecretUrl,
+    /// The token of a temporary key. The link fails when the key expires, until it is replaced.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
+    pub session_token: Option<SecretUrl>,
     /// The target's name in the bucket's rules; by default that of its bucket.
     pub name: Option<String>,
     /// The target's region; by default this cluster's.
@@ -110,13 +116,56 @@ pub struct LinkInfo {
     pub state: String,
     /// The versions that a running resync has passed.
     pub scanned: Option<u64>,
-    /// Versions that were given up since the last resync began.
+    /// Changes that the target has refused. They are parked, and do not count as pending.
     pub failed: u64,
-    /// The key and the cause of the last of them.
+    /// The key and the cause of one of them.
     pub last_failure: Option<String>,
+    /// Changes that are retried apart from the others: the refused and the stalled ones.
+    #[serde(default)]
+    pub parked: u64,
+    /// The first ten of either kind.
+    #[serde(default)]
+    pub parked_changes: Vec<ParkedChange>,
+    /// The last background comparison that has ended.
+    pub comparison: Option<BackgroundComparison>,
+    /// Set if the target keeps no versions, so that deletes and overwrites there are final.
+    #[serde(default)]
+    pub is_unversioned: bool,
     /// Its backlog.
     #[serde(flatten)]
     pub backlog: FeedBacklog,
+}
+
+/// A change that has not reached the target, and is retried apart from the others.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ParkedChange {
+    /// The object's key.
+    pub key: String,
+    /// The version's id.
+    pub version: String,
+    /// `version`, `metadata` or `removal`.
+    pub change: String,
+    /// Whether it is refused, and not stalled.
+    pub is_refused: bool,
+    /// Its last failure.
+    pub cause: String,
+    /// The time at which it was parked, in milliseconds since 1970.
+    pub since_ms: u64,
+}
+
+/// The result of a background comparison.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct BackgroundComparison {
+    /// The time of its end, in milliseconds since 1970.
+    pub ended_ms: u64,
+    /// The versions that it has compared.
+    pub compared: u64,
+    /// Those that the target lacked, and has now.
+    pub sent: u64,
+    /// Those that differ at the target, perhaps on purpose. They were not sent.
+    pub in_doubt: u64,
+    /// Describes the first ten of those.
+    pub doubts: Vec<String>,
 }
 
 /// One page of a comparison.
@@ -126,7 +175,10 @@ pub struct LinkComparison {
     pub compared: u64,
     /// The versions that differ.
     pub differences: Vec<LinkDifference>,
-    /// Whether the link still has work, which may explain them.
+    /// The tags and the noncurrent versions that this kind of target cannot store.
+    #[serde(default)]
+    pub omissions: Vec<LinkDifference>,
+    /// Whether the link still has work, which may explain the differences.
     pub is_behind: bool,
     /// The position of the next page; null at the end.
     pub next: Option<String>,
@@ -143,7 +195,7 @@ pub struct LinkDifference {
     pub difference: String,
 }
 
-/// Names the links that fail, lag or have given versions up.
+/// Names the links that fail or lag, and their parked and doubtful versions.
 pub struct LinkCheck(pub Replication);
 
 impl OperationError for ReplicationError {
@@ -161,11 +213,12 @@ impl Operation for AddLink {
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
         let Self { prefix, class, keeps_deleted, only_new, .. } = self;
         let (access_key_id, secret_access_key) = (self.access_key_id, self.secret_access_key.0);
+        let session_token = self.session_token.map(|token| token.0);
         let new = NewLink {
             bucket: self.bucket,
             name: self.name,
             url: self.url.0,
-            key: Credentials { access_key_id, secret_access_key, session_token: None },
+            key: Credentials { access_key_id, secret_access_key, session_token },
             region: self.region,
             kind: self.kind,
             bandwidth: self.bandwidth,
@@ -226,16 +279,11 @@ impl Operation for VerifyLink {
         let replication = control.replication();
         let link = replication.link(&self.bucket, self.name.as_deref()).await?;
         let page = Box::pin(replication.verify(&link, self.after.as_deref())).await?;
-        let differences = page.differences.into_iter();
-        let differences = differences.map(|it| LinkDifference {
-            key: it.key,
-            version: it.version,
-            difference: it.what.to_owned(),
-        });
         let is_behind = LinkInfo::new(&link).state != "current";
         Ok(LinkComparison {
             compared: page.compared,
-            differences: differences.collect(),
+            differences: page.differences.into_iter().map(LinkDifference::new).collect(),
+            omissions: page.omissions.into_iter().map(LinkDifference::new).collect(),
             is_behind,
             next: page.next,
         })
@@ -264,14 +312,60 @@ async fn list(replication: &Replication) -> Result<Vec<LinkInfo>, ReplicationErr
         .collect())
 }
 
+impl LinkDifference {
+    fn new(VersionDifference { key, version, what }: VersionDifference) -> Self {
+        Self { key, version, difference: what }
+    }
+}
+
+impl ParkedChange {
+    fn new(entry: &ParkedEntry) -> Option<Self> {
+        let task = LinkTask::from_work(&entry.work)?;
+        let cause = entry.cause.as_deref().unwrap_or("it waits for an earlier change of its key");
+        Some(Self {
+            key: entry.work.key.clone(),
+            version: task.name.to_string(),
+            change: task.change().to_owned(),
+            is_refused: entry.class == ParkingClass::Refused,
+            cause: cause.to_owned(),
+            since_ms: entry.since_ms.0,
+        })
+    }
+}
+
+impl BackgroundComparison {
+    fn new(state: &ComparisonState) -> Option<Self> {
+        let tally = state.last.as_ref()?;
+        Some(Self {
+            ended_ms: state.ended_ms.0,
+            compared: tally.scanned,
+            sent: tally.sent,
+            in_doubt: tally.in_doubt,
+            doubts: tally.doubts.clone(),
+        })
+    }
+}
+
 impl LinkInfo {
+    /// Describes the doubts of the last background comparison, with the remedy.
+    pub fn doubt_note(&self) -> Option<String> {
+        let Self { bucket, url, .. } = self;
+        let BackgroundComparison { in_doubt, doubts, .. } = self.comparison.as_ref()?;
+        Some(format!(
+            "versions of {bucket} differ at {url} ({in_doubt}), such as {}; `undercroft replicate verify {bucket}` lists \
+             them, and `undercroft replicate resync {bucket}` sends them",
+            doubts.first()?
+        ))
+    }
+
     fn new(link @ LinkStatus { target, progress, .. }: &LinkStatus) -> Self {
         let rules = link.rules();
         let (progress, state) = (progress.as_ref(), progress.as_ref().map(|it| &it.state));
         let refused = state.and_then(|state| state.refused.as_ref());
+        let parked = progress.map(|it| it.parked.clone()).unwrap_or_default();
         let word = match progress {
             None => "unused",
-            Some(it) if it.state.failure.is_some() => "failing",
+            Some(it) if it.failure().is_some() => "failing",
             Some(it) if it.state.rescan.is_some() => "resyncing",
             Some(it) if it.pending > 0 => "sending",
             Some(_) => "current",
@@ -286,8 +380,16 @@ impl LinkInfo {
             prefixes: rules.into_iter().map(|rule| rule.prefix).collect(),
             state: word.to_owned(),
             scanned: state.and_then(|state| Some(state.rescan.as_ref()?.done)),
-            failed: refused.map_or(0, |refused| refused.count),
-            last_failure: refused.map(|refused| refused.cause.clone()),
+            // The comparison parks the versions that 0.3 has only counted, so a sum would count them twice.
+            failed: parked.refused.max(refused.map_or(0, |refused| refused.count)),
+            last_failure: parked
+                .example(ParkingClass::Refused)
+                .or(refused.map(|refused| refused.cause.clone())),
+            parked: parked.refused + parked.stalled,
+            parked_changes: parked.first.iter().filter_map(ParkedChange::new).collect(),
+            comparison: state
+                .and_then(|state| BackgroundComparison::new(state.comparison.as_ref()?)),
+            is_unversioned: target.is_unversioned,
             backlog: progress.map(FeedBacklog::of).unwrap_or_default(),
         }
     }
@@ -302,7 +404,9 @@ impl HealthCheck for LinkCheck {
             let (link, pending) =
                 (format!("the replication of {bucket} to {url}"), backlog.pending);
             if let Some(cause) = backlog.lasting_error(now) {
-                found.problems.push(format!("{link} fails, and will catch up on {pending} changes once the target works: {cause}"));
+                found.problems.push(format!(
+                    "{link} fails, and {pending} changes wait until the target takes them: {cause}"
+                ));
             } else if backlog.lag_s >= LATE_S {
                 let lag = TimeSpan::from_secs(backlog.lag_s / 60 * 60);
                 found.problems.push(format!(
@@ -318,10 +422,11 @@ impl HealthCheck for LinkCheck {
             // Any tenant can write a version that cannot be sent, so this leaves the status alone.
             if let Some(last) = last_failure {
                 found.notes.push(format!(
-                    "{link} has given up versions ({failed}), the last at {last}; after a remedy run `undercroft replicate resync {bucket}`"
+                    "{link} has refused changes ({failed}), such as {last}; `undercroft replicate status` names them, and `undercroft replicate resync {bucket}` retries them at once"
                 ));
             }
         }
+        found.notes.extend(all.iter().filter_map(LinkInfo::doubt_note));
         shorten(&mut found.problems, "replicate");
         shorten(&mut found.notes, "replicate");
         // Any tenant can cause these, so they leave the status alone. The sending site is degraded.
@@ -351,6 +456,11 @@ impl HealthCheck for LinkCheck {
                 all.iter().map(|link| link.backlog.lag_s).max().unwrap_or_default(),
             ),
             ("undercroft_replication_failed_versions", all.iter().map(|link| link.failed).sum()),
+            ("undercroft_replication_parked_changes", all.iter().map(|link| link.parked).sum()),
+            (
+                "undercroft_replication_doubtful_versions",
+                all.iter().filter_map(|link| link.comparison.as_ref()).map(|it| it.in_doubt).sum(),
+            ),
         ];
         Some(found)
     }

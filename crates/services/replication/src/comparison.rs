@@ -1,0 +1,166 @@
+//! The slow background comparison: it finds the versions that a target has lost since it took them.
+//!
+//! It reads only this site's own versions that a rule covers, and sends no removal. It sends a missing version only to a
+//! target that would refuse one which it has deleted or expired. Any other difference may be the will of the target's
+//! owner, so the comparison reports it and changes nothing.
+
+use feed::{ParkedEntry, ScanStep};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use object_records::version::VersionName;
+use serde::Deserialize as _;
+use serde_json::Value;
+
+use crate::delivery::RuledVersion;
+use crate::link::{Evidence, SendError, TargetState};
+use crate::rescan::ListingMark;
+use crate::sink::LinkSink;
+use crate::target::TargetKind;
+use crate::task::TaskKind;
+
+/// Few, so that new versions keep the line.
+const LOOKS_AT_ONCE: usize = 4;
+
+enum ComparedVersion {
+    /// No rule covers it, or the feed still works on it.
+    Skipped,
+    Settled,
+    Sent,
+    InDoubt(String),
+    Failed(Box<ParkedEntry>),
+}
+
+/// The response to a version's state at the target.
+#[derive(Debug, PartialEq, Eq)]
+enum Remedy {
+    None,
+    /// The target decides whether it takes the version.
+    Offer,
+    Report(String),
+}
+
+fn remedy_for(state: TargetState, kind: TargetKind) -> Remedy {
+    match state {
+        TargetState::Holds | TargetState::Unproven | TargetState::Expired => Remedy::None,
+        // The target refuses a deleted version. That marks it here, so lifecycle spares the last copy.
+        TargetState::Lacks | TargetState::Deleted => Remedy::Offer,
+        // Only Undercroft is sure to keep its own later tags and longer lock.
+        TargetState::Stale(_) if kind == TargetKind::Undercroft => Remedy::Offer,
+        TargetState::Stale(what) | TargetState::Other(what) => Remedy::Report(what.to_owned()),
+        TargetState::HoldsWithout(what) => Remedy::Report(format!("kept without {what}")),
+        TargetState::Missing => {
+            Remedy::Report("missing at the target, which may have deleted it".to_owned())
+        }
+    }
+}
+
+impl LinkSink {
+    pub(crate) async fn compare_page(&self, position: &Value) -> Result<ScanStep, String> {
+        // A HEAD does not tell a missing bucket from a missing version.
+        self.prober.probe(&self.link).await?;
+        let after = ListingMark::deserialize(position).unwrap_or_default();
+        let listed = self.link.list(after, self.feeds.tuning.page_entries).await;
+        let (page, next) = listed.map_err(|error| error.to_string())?;
+        let listed = page.versions.iter().rev();
+        let looks =
+            Vec::from_iter(listed.map(|it| Box::pin(self.compare_version(it.key(), it.name))));
+        let mut looks = stream::iter(looks).buffered(LOOKS_AT_ONCE);
+        let next = next.and_then(|next| serde_json::to_value(next).ok());
+        let mut step = ScanStep { next, ..ScanStep::default() };
+        while let Some(compared) = looks.try_next().await? {
+            match compared {
+                ComparedVersion::Skipped => continue,
+                ComparedVersion::Settled => {}
+                ComparedVersion::Sent => step.tally.sent += 1,
+                ComparedVersion::InDoubt(doubt) => step.tally.doubts.push(doubt),
+                ComparedVersion::Failed(parked) => step.failed.push(*parked),
+            }
+            step.tally.scanned += 1;
+        }
+        step.tally.in_doubt = step.tally.doubts.len() as u64;
+        metrics::counter!("undercroft_replication_repaired_versions_total")
+            .increment(step.tally.sent);
+        Ok(step)
+    }
+
+    async fn compare_version(
+        &self,
+        key: &str,
+        name: VersionName,
+    ) -> Result<ComparedVersion, String> {
+        let found = self.find(key, Some(name)).await?;
+        let Some(version) = found.filter(|version| self.is_comparable(version)) else {
+            return Ok(ComparedVersion::Skipped);
+        };
+        if self.is_pending(&version).await? {
+            return Ok(ComparedVersion::Skipped);
+        }
+        let remedy = match self.look(&version).await {
+            // 0.3 has marked versions without parking them.
+            _ if version.is_marked() => Remedy::Offer,
+            Ok(state) => remedy_for(state, self.link.target.kind),
+            Err(error) => {
+                self.prober.require_working(&self.link, &error).await?;
+                Remedy::Report(format!("cannot be compared: {error}"))
+            }
+        };
+        match remedy {
+            Remedy::None => Ok(ComparedVersion::Settled),
+            Remedy::Offer => self.offer(&version).await,
+            Remedy::Report(doubt) => self.report(&version, &doubt).await,
+        }
+    }
+
+    /// A target without our ids shows only current versions, and takes the parked ones in their order.
+    fn is_comparable(&self, version: &RuledVersion<'_>) -> bool {
+        version.is_covered()
+            && !version.is_replica()
+            && !version.found.needs_customer_key()
+            && (self.link.keeps_ids() || (version.found.is_head && !version.is_marked()))
+    }
+
+    async fn look(&self, version: &RuledVersion<'_>) -> Result<TargetState, SendError> {
+        Box::pin(self.link.inspect(version.key, &version.found, Evidence::Headers)).await
+    }
+
+    async fn offer(&self, version: &RuledVersion<'_>) -> Result<ComparedVersion, String> {
+        if let Some(parked) = self.attempt_in_scan(version.task(TaskKind::Scanned)).await? {
+            return Ok(ComparedVersion::Failed(Box::new(parked)));
+        }
+        match self.look(version).await {
+            Ok(TargetState::Holds) => Ok(ComparedVersion::Sent),
+            Ok(TargetState::Stale(what)) => self.report(version, what).await,
+            _ => Ok(ComparedVersion::Settled),
+        }
+    }
+
+    async fn report(
+        &self,
+        version: &RuledVersion<'_>,
+        doubt: &str,
+    ) -> Result<ComparedVersion, String> {
+        let name = version.found.version.name();
+        // A client's change since the first read explains the difference.
+        let current = self.find(version.key, Some(name)).await?;
+        if current.is_none_or(|current| current.found.revision != version.found.revision) {
+            return Ok(ComparedVersion::Skipped);
+        }
+        Ok(ComparedVersion::InDoubt(format!("{:?} (version {name}): {doubt}", version.key)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_the_targets_owner_may_have_done_is_never_overwritten() {
+        for kind in [TargetKind::Undercroft, TargetKind::Minio, TargetKind::S3] {
+            assert_eq!(remedy_for(TargetState::Expired, kind), Remedy::None);
+            for state in [TargetState::Missing, TargetState::Other("other bytes")] {
+                assert!(matches!(remedy_for(state, kind), Remedy::Report(_)));
+            }
+            let is_offered = remedy_for(TargetState::Stale("other tags"), kind) == Remedy::Offer;
+            assert_eq!(is_offered, kind == TargetKind::Undercroft);
+        }
+    }
+}

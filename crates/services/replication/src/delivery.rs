@@ -1,0 +1,288 @@
+//! Carries out a link's tasks, and keeps the mark of failure on each version.
+//!
+//! A version is marked before it is parked, and only evidence from the target clears the mark. Status and lifecycle read
+//! nothing but the mark and the cursor, so 0.3 also spares a parked version.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bucket_rules::ReplicationRule;
+use feed::{DeliveryOutcome, Feed, ParkedEntry, ParkingClass};
+use object_records::change::REPLICATION_CONSUMERS;
+use object_records::replica::ChangeCause;
+use object_records::version::VersionName;
+use objects::ExportedVersion;
+
+use crate::blame::SendEffect;
+use crate::link::{Evidence, SendError, SendOutcome, SendReason, TargetState};
+use crate::sink::LinkSink;
+use crate::task::{LinkTask, TaskKind};
+
+const DELETED: &str =
+    "the target has deleted it: delete it here too, or run `undercroft replicate resync --revive`";
+const SUPERSEDED: &str = "it is no longer current, and this target cannot store a version beneath another: \
+                          it stays here until you delete it";
+
+/// A version with the rule that sends it.
+pub(crate) struct RuledVersion<'a> {
+    pub(crate) key: &'a str,
+    pub(crate) found: ExportedVersion,
+    pub(crate) rule: &'a ReplicationRule,
+}
+
+impl RuledVersion<'_> {
+    pub(crate) fn is_marked(&self) -> bool {
+        self.found.version.replication().failed_slots >> self.rule.slot & 1 == 1
+    }
+
+    /// Whether it is younger than its rule, or the rule takes existing versions too.
+    pub(crate) fn is_covered(&self) -> bool {
+        self.rule.covers(self.found.version.replication().written_under)
+    }
+
+    pub(crate) fn is_replica(&self) -> bool {
+        self.found.version.replication().cause == ChangeCause::Replica
+    }
+
+    pub(crate) fn shares_changes(&self) -> bool {
+        !self.is_replica() || self.rule.replica_changes == Some(true)
+    }
+
+    pub(crate) fn task(&self, kind: TaskKind) -> LinkTask {
+        let name = self.found.version.name();
+        LinkTask { key: self.key.to_owned(), name, kind, revision: self.found.revision }
+    }
+}
+
+impl LinkSink {
+    /// The version of this name, or the current one; `None` if it is gone or no rule selects it.
+    pub(crate) async fn find<'a>(
+        &'a self,
+        key: &'a str,
+        name: Option<VersionName>,
+    ) -> Result<Option<RuledVersion<'a>>, String> {
+        let found = self.link.read(key, name).await.map_err(|error| error.to_string())?;
+        Ok(found.and_then(|found| {
+            let rule = self.link.rule_for(key, &found.version)?;
+            Some(RuledVersion { key, found, rule })
+        }))
+    }
+
+    /// Whether the feed or a scan has yet to pass the version's last change.
+    pub(crate) async fn is_pending(&self, version: &RuledVersion<'_>) -> Result<bool, String> {
+        let feed = Feed(self.link.target.bucket_id.get());
+        let names = [self.link.target.name.as_str()];
+        let revision = version.found.revision;
+        let is_pending = feed.is_pending(&*self.feeds.kv, REPLICATION_CONSUMERS, &names, revision);
+        is_pending.await.map_err(|error| error.to_string())
+    }
+
+    /// Makes one attempt at a task that is not parked.
+    pub(crate) async fn attempt(&self, task: &LinkTask) -> Result<DeliveryOutcome, String> {
+        let _turn = self.link.turns.take(&task.key).await;
+        if task.kind == TaskKind::Removed {
+            return self.remove(task).await;
+        }
+        let Some(version) = self.find(&task.key, Some(task.name)).await? else {
+            return Ok(DeliveryOutcome::Done);
+        };
+        if matches!(task.kind, TaskKind::Created | TaskKind::Changed) && !version.shares_changes() {
+            return Ok(DeliveryOutcome::Done);
+        }
+        self.send(&version, task.kind).await
+    }
+
+    /// Makes one attempt at a parked task, under today's rules.
+    pub(crate) async fn attempt_parked(
+        &self,
+        task: &LinkTask,
+        parked: &ParkedEntry,
+    ) -> Result<DeliveryOutcome, String> {
+        let _turn = self.link.turns.take(&task.key).await;
+        if task.kind == TaskKind::Removed {
+            if !self.sends_removal(task) {
+                return Ok(DeliveryOutcome::Done);
+            }
+            return Ok(self.give_way(parked, self.remove(task).await?));
+        }
+        let Some(version) = self.find(&task.key, Some(task.name)).await? else {
+            return Ok(DeliveryOutcome::Done);
+        };
+        let outcome = if !self.link.keeps_ids() && !version.found.is_head {
+            self.retry_superseded(&version, task.kind, parked).await?
+        } else if task.kind == TaskKind::Created {
+            // An earlier attempt may have arrived, so this one asks first.
+            self.send(&version, TaskKind::Scanned).await?
+        } else {
+            self.send(&version, task.kind).await?
+        };
+        if outcome != DeliveryOutcome::Done {
+            self.set_mark(task, true).await?;
+        } else if !version.is_covered() {
+            self.set_mark(task, false).await?;
+        }
+        Ok(outcome)
+    }
+
+    /// A removal from before the rule stays here: the target may be the copy from which it is to be undone.
+    pub(crate) fn sends_removal(&self, task: &LinkTask) -> bool {
+        let rule = self.link.rule_of_key(&task.key);
+        rule.is_some_and(|rule| rule.deletes == Some(true) && task.revision.0 >= rule.deletes_since)
+    }
+
+    /// The caller has the key's turn.
+    pub(crate) async fn set_mark(&self, task: &LinkTask, has_failed: bool) -> Result<(), String> {
+        match self.find(&task.key, Some(task.name)).await? {
+            Some(version) if version.is_marked() != has_failed => {
+                self.note(&version, has_failed).await
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// A target without our ids makes each upload its current object. So a noncurrent version may go there only while
+    /// the current one is parked behind it.
+    async fn retry_superseded(
+        &self,
+        version: &RuledVersion<'_>,
+        kind: TaskKind,
+        parked: &ParkedEntry,
+    ) -> Result<DeliveryOutcome, String> {
+        if !version.is_marked() {
+            return Ok(DeliveryOutcome::Done);
+        }
+        if version.found.version.object().is_none() {
+            self.note(version, false).await?;
+            return Ok(DeliveryOutcome::Done);
+        }
+        // A first copy may leave millions of these, so only a resync asks the target again.
+        if parked.cause.as_deref() == Some(SUPERSEDED) {
+            return Ok(DeliveryOutcome::Refused(SUPERSEDED.to_owned()));
+        }
+        if parked.class == ParkingClass::Stalled
+            && kind == TaskKind::Created
+            && let Some(head) = self.find(version.key, None).await?
+        {
+            if head.is_marked() {
+                return Ok(self.give_way(parked, self.send(version, TaskKind::Created).await?));
+            }
+            if self.is_pending(&head).await? {
+                return Err("it waits for a later version of its key".to_owned());
+            }
+        }
+        let outcome = self.send(version, TaskKind::Scanned).await?;
+        let current = self.find(version.key, Some(version.found.version.name())).await?;
+        if outcome == DeliveryOutcome::Done && current.is_some_and(|it| it.is_marked()) {
+            return Ok(DeliveryOutcome::Refused(SUPERSEDED.to_owned()));
+        }
+        Ok(self.give_way(parked, outcome))
+    }
+
+    /// On a target without our ids, the later versions of a key wait for a stalled change, but only for a while.
+    fn give_way(&self, parked: &ParkedEntry, outcome: DeliveryOutcome) -> DeliveryOutcome {
+        let age = Duration::from_millis(self.link.clock.now().0.abs_diff(parked.since_ms.0));
+        let is_overdue = !self.link.keeps_ids() && age > 2 * self.feeds.tuning.retry_pause_max;
+        match outcome {
+            DeliveryOutcome::Stalled(cause) if is_overdue => DeliveryOutcome::Refused(cause),
+            outcome => outcome,
+        }
+    }
+
+    async fn remove(&self, task: &LinkTask) -> Result<DeliveryOutcome, String> {
+        match Box::pin(self.link.send_removal(&task.key, task.name)).await {
+            Ok(()) => counted(Ok(DeliveryOutcome::Done)),
+            Err(error) => self.judge(&error, SendEffect::Deletes).await,
+        }
+    }
+
+    /// The caller has the key's turn.
+    pub(crate) async fn send(
+        &self,
+        version: &RuledVersion<'_>,
+        kind: TaskKind,
+    ) -> Result<DeliveryOutcome, String> {
+        match Box::pin(self.transmit(version, kind)).await {
+            Ok(SendOutcome::Held | SendOutcome::Expired) => {}
+            Ok(SendOutcome::HeldWithout(what)) => self.log_omission(version.key, what),
+            Ok(SendOutcome::Skipped) => return Ok(DeliveryOutcome::Done),
+            // The site that wrote a replica answers for its copies.
+            Ok(SendOutcome::Deleted | SendOutcome::Superseded) if version.is_replica() => {
+                return Ok(DeliveryOutcome::Done);
+            }
+            Ok(SendOutcome::Deleted) => {
+                return counted(Ok(DeliveryOutcome::Refused(DELETED.to_owned())));
+            }
+            Ok(SendOutcome::Superseded) => {
+                return counted(Ok(DeliveryOutcome::Refused(SUPERSEDED.to_owned())));
+            }
+            Err(error) => {
+                let is_object = version.found.version.object().is_some();
+                let effect = if is_object { SendEffect::Stores } else { SendEffect::Deletes };
+                return self.judge(&error, effect).await;
+            }
+        }
+        if version.is_marked() || (version.found.announces_success && kind == TaskKind::Created) {
+            self.note(version, false).await?;
+        }
+        counted(Ok(DeliveryOutcome::Done))
+    }
+
+    async fn transmit(
+        &self,
+        version: &RuledVersion<'_>,
+        kind: TaskKind,
+    ) -> Result<SendOutcome, SendError> {
+        let RuledVersion { key, found, rule } = version;
+        // New tags must not carry old bytes to the target. A copy that is already there still gets them.
+        if kind == TaskKind::Changed && !version.is_covered() {
+            let state = Box::pin(self.link.inspect(key, found, Evidence::Headers)).await?;
+            if !matches!(state, TargetState::Stale(_)) {
+                return Ok(SendOutcome::Skipped);
+            }
+        }
+        let reason = match kind {
+            TaskKind::Created => SendReason::Created,
+            TaskKind::Changed => SendReason::Changed,
+            _ => SendReason::Scanned { revives: kind == TaskKind::Revived },
+        };
+        Box::pin(self.link.send(key, found, rule, reason)).await
+    }
+
+    async fn judge(
+        &self,
+        error: &SendError,
+        effect: SendEffect,
+    ) -> Result<DeliveryOutcome, String> {
+        // Quick attempts would park the whole backlog of a target that throttles.
+        if matches!(error, SendError::Target(error) if matches!(error.status(), Some(429 | 503))) {
+            self.link.clock.sleep(self.feeds.tuning.retry_pause_max / 10).await;
+        }
+        counted(self.prober.blame(&self.link, error, effect).await)
+    }
+
+    async fn note(&self, version: &RuledVersion<'_>, has_failed: bool) -> Result<(), String> {
+        let Some(source) = &self.link.source else { return Ok(()) };
+        let name = version.found.version.name();
+        let noted =
+            self.link.engine.note_export(source, version.key, name, version.rule.slot, has_failed);
+        noted.await.map_err(|error| error.to_string())
+    }
+
+    fn log_omission(&self, key: &str, what: &str) {
+        if !self.has_logged_omission.swap(true, Ordering::Relaxed) {
+            let bucket = &self.link.target.bucket;
+            let to = &self.link.target.name;
+            tracing::warn!(bucket, to, key, "the target keeps a version without {what}");
+        }
+    }
+}
+
+fn counted(outcome: Result<DeliveryOutcome, String>) -> Result<DeliveryOutcome, String> {
+    let result = match &outcome {
+        Ok(DeliveryOutcome::Done) => "sent",
+        Ok(DeliveryOutcome::Refused(_)) => "refused",
+        Ok(DeliveryOutcome::Stalled(_)) | Err(_) => "retried",
+    };
+    metrics::counter!("undercroft_replication_attempts_total", "result" => result).increment(1);
+    outcome
+}
