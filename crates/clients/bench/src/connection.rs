@@ -11,8 +11,8 @@ use runtime::Clock;
 
 use crate::discard::DiscardSwitch;
 use crate::payload::Payload;
+use crate::sign::{EMPTY_SHA256, SigningKey, UNSIGNED_PAYLOAD};
 use crate::{Credentials, Endpoint, Failure};
-use s3_client::sign::{EMPTY_SHA256, Signer, UNSIGNED_PAYLOAD, Unsigned, stamp};
 
 /// Most bytes kept of a reply that is read into memory; a page of a listing is well below.
 const REPLY_MAX_BYTES: usize = 16 << 20;
@@ -54,14 +54,14 @@ pub(crate) struct Reply {
 pub(crate) struct Connection {
     endpoint: Endpoint,
     authority: String,
-    signer: Signer,
+    credentials: Credentials,
+    region: String,
+    service: &'static str,
     sign_payload: bool,
     clock: Arc<dyn Clock>,
     sender: Option<SendRequest<Payload>>,
     discard: DiscardSwitch,
-    /// The second that `stamp` was made for.
-    stamped_s: Option<u64>,
-    stamp: String,
+    key: SigningKey,
 }
 
 impl Connection {
@@ -75,13 +75,14 @@ impl Connection {
         Self {
             endpoint: endpoint.clone(),
             authority: endpoint.authority(),
-            signer: Signer::new(credentials, region.to_owned(), "s3"),
+            credentials,
+            region: region.to_owned(),
+            service: "s3",
             sign_payload,
             clock,
             sender: None,
             discard: DiscardSwitch::default(),
-            stamped_s: None,
-            stamp: String::new(),
+            key: SigningKey::default(),
         }
     }
 
@@ -92,8 +93,7 @@ impl Connection {
         region: &str,
         clock: Arc<dyn Clock>,
     ) -> Self {
-        let signer = Signer::new(credentials.clone(), region.to_owned(), "dynamodb");
-        Self { signer, ..Self::new(endpoint, credentials, region, true, clock) }
+        Self { service: "dynamodb", ..Self::new(endpoint, credentials, region, true, clock) }
     }
 
     /// Connects now.
@@ -157,29 +157,21 @@ impl Connection {
     /// `None` when the path or a header holds what HTTP cannot carry.
     fn sign(&mut self, call: &Call) -> Option<Request<Payload>> {
         let now = self.clock.now();
-        if self.stamped_s != Some(now.seconds()) {
-            self.stamped_s = Some(now.seconds());
-            self.stamp = stamp(now);
+        if self.key.second != Some(now.seconds()) {
+            self.key = SigningKey::new(&self.credentials, &self.region, self.service, now);
         }
         let hash = match (call.body.len(), self.sign_payload) {
             (0, _) => EMPTY_SHA256.to_owned(),
             (_, true) => call.body.sha256(),
             (_, false) => UNSIGNED_PAYLOAD.to_owned(),
         };
-        let token = self.signer.session_token().map(str::to_owned);
+        let token = self.credentials.session_token.as_deref();
         let mut headers = vec![("host", self.authority.as_str())];
         headers.extend(call.range.as_deref().map(|range| ("range", range)));
-        headers.extend([("x-amz-content-sha256", hash.as_str()), ("x-amz-date", &self.stamp)]);
-        headers.extend(token.as_deref().map(|token| ("x-amz-security-token", token)));
+        headers.extend([("x-amz-content-sha256", hash.as_str()), ("x-amz-date", &self.key.stamp)]);
+        headers.extend(token.map(|token| ("x-amz-security-token", token)));
         headers.extend(call.target.as_deref().map(|target| ("x-amz-target", target)));
-        let unsigned = Unsigned {
-            method: call.method.as_str(),
-            path: &call.path,
-            query: &call.query,
-            headers: &headers,
-            payload_hash: &hash,
-        };
-        let authorization = self.signer.authorization(&self.stamp, &unsigned);
+        let authorization = self.key.authorization(call, &headers, &hash);
         let target = match call.query.as_str() {
             "" => call.path.clone(),
             query => format!("{}?{query}", call.path),

@@ -17,6 +17,7 @@ mod process;
 mod progress;
 mod report;
 mod run;
+mod sign;
 mod store;
 mod tables;
 

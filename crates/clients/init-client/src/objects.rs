@@ -54,12 +54,9 @@ pub(crate) async fn run(
         match verb {
             _ if place.bucket.is_empty() => {
                 ensure!(verb == "ls", "{name} names no bucket");
-                let body = place.client.server(Method::GET, "/").send().await?.body;
-                let text = String::from_utf8_lossy(&body);
-                text.split("<Name>")
-                    .skip(1)
-                    .filter_map(|it| it.split_once('<'))
-                    .for_each(|(it, _)| done += &format!("0B {it}/\n"));
+                for bucket in place.client.list_buckets().await? {
+                    done += &format!("0B {bucket}/\n");
+                }
             }
             "stat" if place.key.is_empty() => drop(place.client.bucket(Method::HEAD).send().await?),
             "stat" => drop(place.client.object(Method::HEAD, place.key).send().await?),

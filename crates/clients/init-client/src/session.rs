@@ -14,7 +14,7 @@ use minio_forms::aliases::{AliasFile, ServerAlias, config_dir};
 use outbound::{OutboundClient, ProxyRules, TargetUrl, TrustedRoots};
 use runtime::Runtime;
 use runtime::disk::RealDisk;
-use s3_client::{BucketClient, Credentials, S3Error};
+use s3_client::{BucketClient, Credentials, DEFAULT_REGION};
 
 use crate::line::CommandLine;
 
@@ -74,12 +74,7 @@ impl McSession {
         Ok(given.or(self.stored()?.aliases.remove(name)))
     }
 
-    fn client_of(
-        &self,
-        alias: &ServerAlias,
-        bucket: &str,
-        region: &str,
-    ) -> anyhow::Result<BucketClient> {
+    fn client_of(&self, alias: &ServerAlias, bucket: &str) -> anyhow::Result<BucketClient> {
         let url: TargetUrl = alias.url.parse()?;
         let key = Credentials {
             access_key_id: alias.access_key.clone(),
@@ -91,17 +86,14 @@ impl McSession {
             self.runtime.clock.clone(),
             (url.endpoint().clone(), bucket),
             key,
-            region,
+            DEFAULT_REGION,
         ))
     }
 
     /// A client that signs for the server's region. Fails if the server is down, or does not know the key.
     async fn connect(&self, alias: &ServerAlias, bucket: &str) -> anyhow::Result<BucketClient> {
-        let client = self.client_of(alias, bucket, "us-east-1")?;
+        let client = self.client_of(alias, bucket)?;
         match client.server(Method::GET, "/").send().await {
-            Err(S3Error::Refused { region: Some(region), .. }) => {
-                self.client_of(alias, bucket, &region)
-            }
             Err(error) if error.code() != "AccessDenied" => Err(error.into()),
             _ => Ok(client),
         }

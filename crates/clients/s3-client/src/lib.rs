@@ -1,59 +1,62 @@
 //! A client of any S3 server, in path style, over the guarded [`outbound::OutboundClient`].
 //!
-//! Not here: retries, and the order of calls. The callers know which requests may be repeated.
+//! Servers differ, so a client learns from refusals: its bucket's region, the form of signatures, and the features that
+//! the [`Uploader`] must drop. It validates the root of each document, so that a wrong reply never reads as an empty one.
+//!
+//! Not here: retries after an outage. The callers know which requests may be repeated.
 
+mod buckets;
+mod error;
+mod listing;
+mod metadata;
+mod observed;
 pub mod pace;
+mod reply;
 mod request;
+mod route;
 pub mod sign;
+#[cfg(test)]
+mod tests;
+mod upload;
 mod versions;
 
 use std::sync::Arc;
 
-use http::{Method, StatusCode};
-use outbound::{Endpoint, OutboundClient, OutboundError};
+use aws_smithy_runtime_api::client::identity::Identity;
+use http::Method;
+use outbound::{Endpoint, OutboundClient};
 use parking_lot::Mutex;
 use runtime::Clock;
 
-pub use request::{S3Request, parse_xml};
+use crate::route::BucketRoute;
+use crate::sign::SpaceFolding;
+use crate::upload::ConcessionMemory;
+
+pub use buckets::DEFAULT_REGION;
+pub use error::S3Error;
+pub use listing::{KeyListing, RemoteKey, RepeatedPage};
+pub use metadata::metadata_text;
+pub use observed::Observed;
+pub use reply::{EtagDigest, etag_is_digest, parse_document, parse_etag, parse_xml, root_element};
+pub use request::S3Request;
 pub use sign::Credentials;
+pub use upload::{
+    BUFFERED_MAX_BYTES, SourceBytes, UploadChecksum, UploadDescription, UploadError, UploadFeature,
+    UploadLayout, UploadPart, UploadReceipt, UploadSource, UploadStep, Uploader, even_parts,
+};
 pub use versions::{RemotePage, RemoteVersion, VersionQuery};
 
-/// One bucket on one server.
+/// One bucket on one server. Clones share what it has learned.
 #[derive(Clone)]
 pub struct BucketClient(Arc<ClientState>);
 
 struct ClientState {
     outbound: OutboundClient,
     clock: Arc<dyn Clock>,
-    endpoint: Endpoint,
     bucket: String,
-    signer: Mutex<sign::Signer>,
-}
-
-/// A request has failed.
-#[derive(Debug, thiserror::Error)]
-pub enum S3Error {
-    /// No answer has arrived.
-    #[error(transparent)]
-    Transport(#[from] OutboundError),
-    /// The server has answered with an error.
-    #[error("the target answered {} {code}: {message}", status.as_u16())]
-    Refused {
-        /// The reply's status.
-        status: StatusCode,
-        /// S3's code; empty for HEAD.
-        code: String,
-        /// The server's text, cut and without control characters.
-        message: String,
-        /// The region to sign for, if the server names one.
-        region: Option<String>,
-    },
-    /// A key or a header has no form in HTTP.
-    #[error("a header cannot be sent")]
-    Unsendable,
-    /// The reply is not that of S3.
-    #[error("the target's answer is not that of an S3 server")]
-    Malformed,
+    identity: Option<Identity>,
+    route: Mutex<Arc<BucketRoute>>,
+    concessions: ConcessionMemory,
 }
 
 /// Whether MinIO takes this header of user metadata as an order to unpack the body. A copy must leave it out, or the
@@ -64,26 +67,8 @@ pub fn is_unpack_order(name: &str, value: &[u8]) -> bool {
         && !value.eq_ignore_ascii_case(b"false")
 }
 
-impl S3Error {
-    /// The status of a refusal.
-    pub fn status(&self) -> Option<u16> {
-        match self {
-            Self::Refused { status, .. } => Some(status.as_u16()),
-            _ => None,
-        }
-    }
-
-    /// The code of a refusal, or else nothing.
-    pub fn code(&self) -> &str {
-        match self {
-            Self::Refused { code, .. } => code,
-            _ => "",
-        }
-    }
-}
-
 impl BucketClient {
-    /// Contacts no server.
+    /// Contacts no server. `region` is a first guess.
     pub fn new(
         outbound: OutboundClient,
         clock: Arc<dyn Clock>,
@@ -91,22 +76,42 @@ impl BucketClient {
         credentials: Credentials,
         region: &str,
     ) -> Self {
-        let signer = Mutex::new(sign::Signer::new(credentials, region.to_owned(), "s3"));
-        Self(Arc::new(ClientState { outbound, clock, endpoint, bucket: bucket.to_owned(), signer }))
+        let route =
+            BucketRoute { endpoint, region: region.to_owned(), folding: SpaceFolding::Unicode };
+        Self(Arc::new(ClientState {
+            outbound,
+            clock,
+            bucket: bucket.to_owned(),
+            identity: credentials.into_identity(),
+            route: Mutex::new(Arc::new(route)),
+            concessions: ConcessionMemory::default(),
+        }))
     }
 
     /// The same server and key for another bucket, and perhaps another region.
     #[must_use]
     pub fn sibling(&self, bucket: &str, region: Option<&str>) -> Self {
-        let (state, signer) = (&self.0, self.0.signer.lock());
-        let place = (state.endpoint.clone(), bucket);
-        Self::new(
-            state.outbound.clone(),
-            state.clock.clone(),
-            place,
-            signer.credentials().clone(),
-            region.unwrap_or(signer.region()),
-        )
+        let mut route = self.route();
+        if let Some(region) = region {
+            Arc::make_mut(&mut route).move_to(region);
+        }
+        Self(Arc::new(ClientState {
+            outbound: self.0.outbound.clone(),
+            clock: self.0.clock.clone(),
+            bucket: bucket.to_owned(),
+            identity: self.0.identity.clone(),
+            route: Mutex::new(route),
+            concessions: ConcessionMemory::default(),
+        }))
+    }
+
+    /// The region for which it signs now.
+    pub fn region(&self) -> String {
+        self.route().region.clone()
+    }
+
+    fn route(&self) -> Arc<BucketRoute> {
+        self.0.route.lock().clone()
     }
 
     /// A request to an encoded path of the server, such as `/`.

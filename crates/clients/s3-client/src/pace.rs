@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
 use runtime::Clock;
 
@@ -40,4 +42,24 @@ impl BandwidthLimit {
             self.clock.sleep(until - now).await;
         }
     }
+}
+
+/// Holds `bytes` to the limit, in pieces small enough that the connection never falls silent.
+pub fn paced<E: Send + 'static>(
+    bytes: BoxStream<'static, Result<Bytes, E>>,
+    limit: Option<Arc<BandwidthLimit>>,
+) -> BoxStream<'static, Result<Bytes, E>> {
+    let Some(limit) = limit else { return bytes };
+    let split = |all: Bytes| {
+        let pieces = all.chunks(PIECE_BYTES).map(|it| Ok::<_, E>(all.slice_ref(it)));
+        stream::iter(Vec::from_iter(pieces))
+    };
+    let wait = move |piece: Bytes| {
+        let limit = limit.clone();
+        async move {
+            limit.take(piece.len()).await;
+            Ok(piece)
+        }
+    };
+    bytes.map_ok(split).try_flatten().and_then(wait).boxed()
 }

@@ -1,53 +1,54 @@
 //! Builds, signs and sends one request.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
+use aws_sigv4::http_request::SignableBody;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode};
+use http::{Method, Request, Response, StatusCode};
 use md5_lanes::Md5State;
 use outbound::{HttpReply, ReplyBody, RequestBody};
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use xml::Element;
 
-use crate::sign::{self, EMPTY_SHA256, UNSIGNED_PAYLOAD, Unsigned};
-use crate::{BucketClient, S3Error};
+use crate::route::BucketRoute;
+use crate::sign::{self, SigningScope, SpaceFolding};
+use crate::{BucketClient, S3Error, parse_document, root_element};
 
 /// A call fails when no byte moves for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// A page of 1,000 versions with the longest keys fits.
 const REPLY_MAX_BYTES: usize = 4 << 20;
-const MESSAGE_MAX_CHARS: usize = 300;
+/// One correction of the region, and one of the folding.
+pub(crate) const CORRECTIONS_MAX: u32 = 2;
 
 /// A request in the making.
 #[must_use]
 pub struct S3Request {
-    client: BucketClient,
+    pub(crate) client: BucketClient,
     method: Method,
     path: String,
     query: BTreeMap<&'static str, String>,
-    signed: BTreeMap<String, String>,
-    unsigned: Vec<(&'static str, Vec<u8>)>,
-    payload: String,
+    pub(crate) headers: BTreeMap<String, Vec<u8>>,
+    payload: SignableBody<'static>,
     body: RequestBody,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-struct ErrorDocument {
-    code: String,
-    message: String,
-    region: Option<String>,
 }
 
 impl S3Request {
     pub(crate) fn new(client: BucketClient, method: Method, path: String) -> Self {
-        let (query, signed, unsigned) = Default::default();
-        let (payload, body) = (EMPTY_SHA256.to_owned(), RequestBody::Repeatable(Bytes::new()));
-        Self { client, method, path, query, signed, unsigned, payload, body }
+        Self {
+            client,
+            method,
+            path,
+            query: BTreeMap::new(),
+            headers: BTreeMap::new(),
+            payload: SignableBody::empty(),
+            body: RequestBody::Repeatable(Bytes::new()),
+        }
     }
 
     /// Adds a parameter. That of a sub-resource has an empty value.
@@ -56,15 +57,14 @@ impl S3Request {
         self
     }
 
-    /// Adds a signed header, whose name is in lower case.
-    pub fn header(mut self, name: &str, value: impl Into<String>) -> Self {
-        self.signed.insert(name.to_owned(), value.into());
-        self
+    /// Sets a header, whose name is in lower case.
+    pub fn header(self, name: &str, value: impl Into<String>) -> Self {
+        self.raw_header(name, value.into().into_bytes())
     }
 
-    /// Adds a header that need not be signed, and may have any bytes.
-    pub fn raw_header(mut self, name: &'static str, value: Vec<u8>) -> Self {
-        self.unsigned.push((name, value));
+    /// Sets a header that may have any bytes. The signature covers only UTF-8, which `x-amz-` headers therefore need.
+    pub fn raw_header(mut self, name: &str, value: Vec<u8>) -> Self {
+        self.headers.insert(name.to_owned(), value);
         self
     }
 
@@ -72,7 +72,7 @@ impl S3Request {
     pub fn document(self, bytes: impl Into<Bytes>) -> Self {
         let bytes = bytes.into();
         Self {
-            payload: sign::hex(digest(&SHA256, &bytes)),
+            payload: SignableBody::Precomputed(sign::hex(digest(&SHA256, &bytes))),
             body: RequestBody::Repeatable(bytes),
             ..self
         }
@@ -81,13 +81,17 @@ impl S3Request {
     /// [`Self::document`] with `Content-MD5`, which the settings of buckets need.
     pub fn checked_document(self, bytes: impl Into<Bytes>) -> Self {
         let bytes = bytes.into();
-        self.header("content-md5", BASE64_STANDARD.encode(Md5State::digest(&bytes))).document(bytes)
+        self.content_md5(Md5State::digest(&bytes)).document(bytes)
+    }
+
+    pub(crate) fn content_md5(self, md5: [u8; 16]) -> Self {
+        self.header("content-md5", BASE64_STANDARD.encode(md5))
     }
 
     /// Sends `len` bytes that the signature does not cover.
     pub fn body(self, body: RequestBody, len: u64) -> Self {
-        let request = self.raw_header("content-length", len.to_string().into_bytes());
-        Self { payload: UNSIGNED_PAYLOAD.to_owned(), body, ..request }
+        let request = self.header("content-length", len.to_string());
+        Self { payload: SignableBody::UnsignedPayload, body, ..request }
     }
 
     /// Returns a reply of status 2xx.
@@ -96,12 +100,16 @@ impl S3Request {
     /// [`S3Error`], also for an error document in a reply of status 200.
     #[runtime::boxed]
     pub async fn send(self) -> Result<HttpReply, S3Error> {
-        let (head, body) = self.open().await?.into_parts();
-        let body = body.read_all(REPLY_MAX_BYTES).await?;
-        if body[..body.len().min(256)].windows(7).any(|tag| tag == b"<Error>") {
-            return Err(refusal(StatusCode::SERVICE_UNAVAILABLE, &head.headers, &body));
-        }
-        Ok(HttpReply { status: head.status, headers: head.headers, body })
+        read_whole(self.exchange(&[]).await?).await
+    }
+
+    /// As [`Self::send`], but also returns a reply of status 404 or 405, whose headers may describe a delete marker.
+    ///
+    /// # Errors
+    /// [`S3Error`].
+    #[runtime::boxed]
+    pub async fn answer(self) -> Result<HttpReply, S3Error> {
+        read_whole(self.exchange(&[404, 405]).await?).await
     }
 
     /// Returns a reply of status 2xx, whose body is yet to be read.
@@ -110,79 +118,122 @@ impl S3Request {
     /// [`S3Error`].
     #[runtime::boxed]
     pub async fn open(self) -> Result<Response<ReplyBody>, S3Error> {
-        let client = self.client.clone();
-        let request = self.build().ok_or(S3Error::Unsendable)?;
-        let reply = client.0.outbound.send(request, SILENCE_MAX).await?;
-        if reply.status().is_success() {
-            return Ok(reply);
-        }
-        let (head, body) = reply.into_parts();
-        Err(refusal(head.status, &head.headers, &body.read_all(REPLY_MAX_BYTES).await?))
+        self.exchange(&[]).await
     }
 
-    fn build(mut self) -> Option<Request<RequestBody>> {
-        let state = &self.client.0;
-        let usual_port = if state.endpoint.is_tls { ":443" } else { ":80" };
-        let (authority, stamp) = (state.endpoint.to_string(), sign::stamp(state.clock.now()));
+    /// Returns the reply's document, which must have this root.
+    ///
+    /// # Errors
+    /// [`S3Error`].
+    pub async fn fetch<T: DeserializeOwned>(self, root: &str) -> Result<T, S3Error> {
+        parse_document(&self.send().await?.body, root)
+    }
+
+    /// Returns the tags of the version that this GET names.
+    ///
+    /// # Errors
+    /// [`S3Error`].
+    #[runtime::boxed]
+    pub async fn tags(self) -> Result<BTreeMap<String, String>, S3Error> {
+        let document = self.query("tagging", "").element("Tagging").await?;
+        let tags = document.all("TagSet").flat_map(|set| set.all("Tag"));
+        Ok(tags.map(|tag| (tag.at("Key").to_owned(), tag.at("Value").to_owned())).collect())
+    }
+
+    /// Sends this POST as CreateMultipartUpload, and returns the upload's id.
+    ///
+    /// # Errors
+    /// [`S3Error`].
+    #[runtime::boxed]
+    pub async fn begin_upload(self) -> Result<String, S3Error> {
+        let result = self.query("uploads", "").element("InitiateMultipartUploadResult").await?;
+        match result.at("UploadId") {
+            "" => Err(S3Error::Malformed),
+            id => Ok(id.to_owned()),
+        }
+    }
+
+    pub(crate) async fn element(self, root: &str) -> Result<Element, S3Error> {
+        Element::parse(&self.send().await?.body, root).map_err(|_| S3Error::Malformed)
+    }
+
+    /// Resends the request if a refusal has corrected the route. The caller must resend a streamed body.
+    async fn exchange(mut self, accepted: &[u16]) -> Result<Response<ReplyBody>, S3Error> {
+        let mut route = self.client.route();
+        let mut corrections = 0;
+        loop {
+            let head = self.signed_head(&route).ok_or(S3Error::Unsendable)?;
+            let body = match &mut self.body {
+                RequestBody::Repeatable(bytes) => RequestBody::Repeatable(bytes.clone()),
+                RequestBody::Streamed(stream) => RequestBody::Streamed(std::mem::take(stream)),
+            };
+            let reply = self.client.0.outbound.send(head.map(|()| body), SILENCE_MAX).await?;
+            if reply.status().is_success() || accepted.contains(&reply.status().as_u16()) {
+                return Ok(reply);
+            }
+            let (head, body) = reply.into_parts();
+            let body = body.read_all(REPLY_MAX_BYTES).await?;
+            let error = S3Error::of_reply(head.status, &head.headers, &body);
+            let Some(corrected) = self.corrected(&route, &error) else { return Err(error) };
+            route = Arc::new(corrected);
+            *self.client.0.route.lock() = route.clone();
+            corrections += 1;
+            // These statuses prove that the request had no effect.
+            let may_resend = matches!(head.status.as_u16(), 301 | 307 | 400 | 403)
+                && matches!(self.body, RequestBody::Repeatable(_));
+            if !may_resend || corrections > CORRECTIONS_MAX {
+                return Err(error);
+            }
+        }
+    }
+
+    fn corrected(&self, used: &BucketRoute, error: &S3Error) -> Option<BucketRoute> {
+        let mut route = used.clone();
+        match error {
+            S3Error::Refused { region: Some(region), status, .. }
+                if *region != used.region || status.is_redirection() =>
+            {
+                route.move_to(region);
+            }
+            _ if error.mentions("signature")
+                && self.headers.values().any(|value| SpaceFolding::matters_for(value)) =>
+            {
+                route.folding = used.folding.other();
+            }
+            _ => {}
+        }
+        (route != *used).then_some(route)
+    }
+
+    fn signed_head(&self, route: &BucketRoute) -> Option<Request<()>> {
+        let mut uri = route.endpoint.origin() + self.path.as_str();
+        for (index, (name, value)) in self.query.iter().enumerate() {
+            uri.extend([if index == 0 { "?" } else { "&" }, *name, "=", value.as_str()]);
+        }
+        let usual_port = if route.endpoint.is_tls { ":443" } else { ":80" };
+        let authority = route.endpoint.to_string();
         let host = authority.strip_suffix(usual_port).unwrap_or(&authority);
-        let own = [("host", host), ("x-amz-date", &stamp), ("x-amz-content-sha256", &self.payload)];
-        self.signed.extend(own.map(|(name, value)| (name.to_owned(), value.to_owned())));
-        let token = state.signer.lock().session_token().map(str::to_owned);
-        self.signed.extend(token.map(|token| ("x-amz-security-token".to_owned(), token)));
-        let pairs = self.query.iter().map(|(name, value)| format!("{name}={value}"));
-        let query = Vec::from_iter(pairs).join("&");
-        let folded =
-            self.signed.values().map(|it| Vec::from_iter(it.split_ascii_whitespace()).join(" "));
-        let folded = Vec::from_iter(folded);
-        let headers = self.signed.keys().zip(&folded).map(|(name, value)| (&**name, &**value));
-        let unsigned = Unsigned {
-            method: self.method.as_str(),
-            path: &self.path,
-            query: &query,
-            headers: &Vec::from_iter(headers),
-            payload_hash: &self.payload,
-        };
-        let authorization = state.signer.lock().authorization(&stamp, &unsigned);
-        let mark = if query.is_empty() { "" } else { "?" };
-        let uri = format!("{}{}{mark}{query}", state.endpoint.origin(), self.path);
-        let mut request = Request::builder().method(self.method).uri(uri).body(self.body).ok()?;
-        let signed = self.signed.iter().map(|(name, value)| (name.as_str(), value.as_bytes()));
-        let others = self.unsigned.iter().map(|(name, value)| (*name, &value[..]));
-        for (name, value) in
-            signed.chain(others).chain([("authorization", authorization.as_bytes())])
-        {
-            let name = HeaderName::from_bytes(name.as_bytes()).ok()?;
-            request.headers_mut().insert(name, HeaderValue::from_bytes(value).ok()?);
+        let mut head = Request::builder().method(self.method.clone()).uri(uri).header("host", host);
+        for (name, value) in &self.headers {
+            head = head.header(name.as_str(), value.as_slice());
         }
-        Some(request)
+        let mut head = head.body(()).ok()?;
+        if let Some(identity) = &self.client.0.identity {
+            let now = self.client.0.clock.now();
+            let scope =
+                SigningScope { identity, region: &route.region, folding: route.folding, now };
+            scope.sign(&mut head, self.payload.clone())?;
+        }
+        Some(head)
     }
 }
 
-/// MinIO's admin API writes its errors in JSON.
-fn refusal(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> S3Error {
-    let document = serde_json::from_slice(body).ok().or_else(|| parse_xml(body).ok());
-    let ErrorDocument { code, message, region } = document.unwrap_or_default();
-    let message =
-        if message.is_empty() { status.canonical_reason().unwrap_or_default() } else { &message };
-    let in_header = || Some(headers.get("x-amz-bucket-region")?.to_str().ok()?.to_owned());
-    let region = region.or_else(in_header).filter(|it| !it.is_empty()).map(|it| printable(&it));
-    S3Error::Refused {
-        status,
-        code: printable(&code),
-        message: printable(message.trim_end_matches('.')),
-        region,
+async fn read_whole(reply: Response<ReplyBody>) -> Result<HttpReply, S3Error> {
+    let (head, body) = reply.into_parts();
+    let body = body.read_all(REPLY_MAX_BYTES).await?;
+    // A slow operation sends its status first, and may fail afterwards.
+    if head.status.is_success() && root_element(&body).as_deref() == Some("Error") {
+        return Err(S3Error::of_reply(StatusCode::SERVICE_UNAVAILABLE, &head.headers, &body));
     }
-}
-
-/// Reads the document of a reply.
-///
-/// # Errors
-/// [`S3Error::Malformed`].
-pub fn parse_xml<T: DeserializeOwned>(body: &[u8]) -> Result<T, S3Error> {
-    quick_xml::de::from_reader(body).map_err(|_| S3Error::Malformed)
-}
-
-/// Another server's text ends up in terminals and logs.
-fn printable(text: &str) -> String {
-    text.chars().filter(|it| !it.is_control()).take(MESSAGE_MAX_CHARS).collect()
+    Ok(HttpReply { status: head.status, headers: head.headers, body })
 }

@@ -1,17 +1,22 @@
-//! ListObjectVersions, and ListObjectsV2 for servers that lack it.
+//! One page of ListObjectVersions or ListObjectsV2.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use http::Method;
+use http::{HeaderMap, Method, StatusCode};
 use quick_xml::Reader;
 use quick_xml::events::Event;
 use serde::Deserialize;
-use types::percent;
+use types::{UnixMillis, percent};
 
-use crate::{BucketClient, S3Error, parse_xml};
+use crate::{BucketClient, S3Error, parse_xml, root_element};
 
 /// A page of 1,000 versions with the longest keys and metadata fits.
 const PAGE_MAX_BYTES: usize = 32 << 20;
+/// Google Cloud Storage lists versions under the root of ListObjects.
+const ROOTS: [&str; 2] = ["ListVersionsResult", "ListBucketResult"];
+/// Begins a version marker of Google Cloud Storage, which takes its markers under other names.
+const GENERATION: &str = "generation ";
 
 /// The part of a bucket to list.
 #[derive(Clone, Debug, Default)]
@@ -29,14 +34,14 @@ pub struct VersionQuery {
 /// A page of versions and delete markers.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct RemotePage {
-    /// In the server's order.
+    /// By key; within a key the current one first, then by descending date.
     pub versions: Vec<RemoteVersion>,
     /// The key and the version behind which the next page begins; for current objects, a token and nothing.
     pub next: Option<(String, String)>,
 }
 
 /// A version or a delete marker in a listing.
-#[derive(Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct RemoteVersion {
     /// Its key.
@@ -61,6 +66,14 @@ pub struct RemoteVersion {
     pub user_tags: String,
 }
 
+impl RemoteVersion {
+    /// Orders the versions of a key, because some servers list delete markers apart. Dates may be cut to seconds, so
+    /// the sort must be stable.
+    pub(crate) fn rank(&self) -> Reverse<(bool, Option<UnixMillis>)> {
+        Reverse((self.is_latest, UnixMillis::parse_rfc3339(&self.last_modified)))
+    }
+}
+
 impl BucketClient {
     /// One page.
     ///
@@ -70,30 +83,43 @@ impl BucketClient {
     pub async fn list_versions(&self, query: &VersionQuery) -> Result<RemotePage, S3Error> {
         let (key, version) = query.after.clone().unwrap_or_default();
         let request = self.bucket(Method::GET).query("encoding-type", "url");
-        let (request, marker) = match query.is_current {
-            true => (request.query("list-type", "2"), "continuation-token"),
-            false => (request.query("versions", ""), "key-marker"),
+        let mut request = if query.is_current {
+            request.query("list-type", "2")
+        } else {
+            request.query("versions", "")
         };
-        let metadata = if query.has_metadata { "true" } else { "" };
-        let optional = [
-            ("prefix", &*query.prefix),
-            (marker, &key),
-            ("version-id-marker", &version),
-            ("metadata", metadata),
-        ];
-        let optional = optional.into_iter().filter(|(_, value)| !value.is_empty());
-        let reply = optional
-            .fold(request, |request, (name, value)| request.query(name, value))
-            .open()
-            .await?;
-        parse_page(&reply.into_body().read_all(PAGE_MAX_BYTES).await?).ok_or(S3Error::Malformed)
+        let mut optional = match version.strip_prefix(GENERATION) {
+            _ if query.is_current => vec![("continuation-token", key.as_str())],
+            Some(generation) => vec![("marker", key.as_str()), ("generation-marker", generation)],
+            None => vec![("key-marker", key.as_str()), ("version-id-marker", version.as_str())],
+        };
+        optional.push(("prefix", query.prefix.as_str()));
+        optional.extend(query.has_metadata.then_some(("metadata", "true")));
+        for (name, value) in optional {
+            if !value.is_empty() {
+                request = request.query(name, value);
+            }
+        }
+        let body = request.open().await?.into_body().read_all(PAGE_MAX_BYTES).await?;
+        let root = root_element(&body)
+            .filter(|it| ROOTS.contains(&it.as_str()))
+            .ok_or(S3Error::Malformed)?;
+        // A server that ignores `versions` answers ListObjects, whose pages these markers cannot turn.
+        if !query.is_current
+            && root == "ListBucketResult"
+            && body.windows(10).any(|it| it == b"<Contents>")
+        {
+            return Err(S3Error::of_reply(StatusCode::NOT_IMPLEMENTED, &HeaderMap::new(), &[]));
+        }
+        parse_page(&body).ok_or(S3Error::Malformed)
     }
 }
 
 /// Versions and markers alternate, which serde's lists cannot read. A page that is cut short is refused.
 fn parse_page(body: &[u8]) -> Option<RemotePage> {
-    let (mut reader, mut versions, mut fields) =
-        (Reader::from_reader(body), Vec::new(), BTreeMap::new());
+    let mut reader = Reader::from_reader(body);
+    let mut versions = Vec::new();
+    let mut fields = BTreeMap::new();
     loop {
         match reader.read_event().ok()? {
             Event::Start(_) => break,
@@ -112,7 +138,10 @@ fn parse_page(body: &[u8]) -> Option<RemotePage> {
         reader.read_to_end(tag.name()).ok()?;
         let element = body.get(begin..usize::try_from(reader.buffer_position()).ok()?)?;
         match tag.name().as_ref() {
-            b"Version" | b"Contents" => versions.push(parse_xml::<RemoteVersion>(element).ok()?),
+            b"Contents" => {
+                versions.push(RemoteVersion { is_latest: true, ..parse_xml(element).ok()? })
+            }
+            b"Version" => versions.push(parse_xml::<RemoteVersion>(element).ok()?),
             b"DeleteMarker" => {
                 versions.push(RemoteVersion { is_marker: true, ..parse_xml(element).ok()? })
             }
@@ -129,11 +158,19 @@ fn parse_page(body: &[u8]) -> Option<RemotePage> {
     for version in &mut versions {
         version.key = decode(std::mem::take(&mut version.key))?;
     }
-    let is_truncated = fields.remove("IsTruncated")? == "true";
-    let key =
-        fields.remove("NextContinuationToken").or_else(|| decode(fields.remove("NextKeyMarker")?));
-    let next = (key.unwrap_or_default(), fields.remove("NextVersionIdMarker").unwrap_or_default());
-    Some(RemotePage { versions, next: is_truncated.then_some(next) })
+    versions.sort_by(|a, b| a.key.cmp(&b.key).then_with(|| a.rank().cmp(&b.rank())));
+    if !fields.remove("IsTruncated")?.trim().parse::<bool>().ok()? {
+        return Some(RemotePage { versions, next: None });
+    }
+    let next = if let Some(token) = fields.remove("NextContinuationToken") {
+        (token, String::new())
+    } else if let Some(key) = fields.remove("NextKeyMarker") {
+        (decode(key)?, fields.remove("NextVersionIdMarker").unwrap_or_default())
+    } else {
+        let generation = fields.remove("NextGenerationMarker")?;
+        (decode(fields.remove("NextMarker")?)?, format!("{GENERATION}{generation}"))
+    };
+    Some(RemotePage { versions, next: Some(next) })
 }
 
 #[cfg(test)]
