@@ -1,5 +1,6 @@
 //! `mirror`: its flags, and the places and keys that they name.
 
+use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -16,7 +17,7 @@ use s3_client::pace::BANDWIDTH_MIN;
 use tokio::signal::unix::{SignalKind, signal};
 use types::units::ByteSize;
 
-use crate::operator::replicate::read_key;
+use crate::operator::remote_keys::RemoteKey;
 use crate::output::{self, Render};
 
 /// `mirror`.
@@ -30,12 +31,21 @@ pub struct MirrorArgs {
     /// Target: URL[/BUCKET[/PREFIX]], an alias of mc in place of the URL, or a directory.
     #[arg(value_name = "TO")]
     to: String,
-    /// File with the source's key, as ID:SECRET. [default: the alias's key, else AWS_ACCESS_KEY_ID]
+    /// File with the source's key, as ID:SECRET. [default: the alias's key, else that of the AWS CLI]
     #[arg(long, value_name = "FILE")]
     from_key_file: Option<PathBuf>,
-    /// File with the target's key. [default: the alias's key, else AWS_ACCESS_KEY_ID]
+    /// File with the target's key. [default: the alias's key, else that of the AWS CLI]
     #[arg(long, value_name = "FILE")]
     to_key_file: Option<PathBuf>,
+    /// AWS profile with the source's key and region.
+    #[arg(long, value_name = "NAME", conflicts_with = "from_key_file")]
+    from_profile: Option<String>,
+    /// AWS profile with the target's key and region.
+    #[arg(long, value_name = "NAME", conflicts_with = "to_key_file")]
+    to_profile: Option<String>,
+    /// Read a public bucket without a key.
+    #[arg(long, conflicts_with_all = ["from_key_file", "from_profile"])]
+    from_anonymous: bool,
     /// Only compare, and change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -47,12 +57,24 @@ pub struct MirrorArgs {
     interval: Duration,
     /// Remove what only the target has, and overwrite what is newer there.
     ///
-    /// It never bypasses a retention.
+    /// It removes nothing while the source is incomplete or unhealthy, and never bypasses a retention.
     #[arg(long)]
     delete: bool,
-    /// Also read both sides and compare their bytes.
+    /// Remove nothing if more than N versions would go. With --watch, this holds for each pass.
+    #[arg(long, value_name = "N", requires = "delete")]
+    max_delete: Option<u64>,
+    /// Accept a source without objects, even if --delete then empties the target.
+    #[arg(long)]
+    allow_empty_source: bool,
+    /// Do not ask before removing a large share of a bucket.
+    #[arg(long)]
+    yes: bool,
+    /// Also read both sides, compare their bytes, and repair wrong copies.
     #[arg(long)]
     verify: bool,
+    /// Compare as --verify does, and change nothing except copies with wrong bytes.
+    #[arg(long, conflicts_with_all = ["dry_run", "watch", "delete"])]
+    repair_only: bool,
     /// Leave MinIO's users, groups, policies and keys behind.
     #[arg(long)]
     no_users: bool,
@@ -83,6 +105,32 @@ enum ServerKind {
     S3,
 }
 
+/// The flags that choose the key of one side.
+#[derive(Clone, Copy)]
+struct KeyFlags<'a> {
+    file: Option<&'a Path>,
+    profile: Option<&'a str>,
+    is_anonymous: bool,
+}
+
+impl KeyFlags<'_> {
+    fn find(self, alias: Option<ServerAlias>) -> anyhow::Result<Option<RemoteKey>> {
+        if let Some(file) = self.file {
+            return RemoteKey::of_file(file).map(Some);
+        }
+        let credentials = match alias {
+            _ if self.is_anonymous => Credentials::anonymous(),
+            Some(alias) if self.profile.is_none() && !alias.access_key.is_empty() => Credentials {
+                access_key_id: alias.access_key,
+                secret_access_key: alias.secret_key,
+                session_token: Some(alias.session_token).filter(|it| !it.is_empty()),
+            },
+            _ => return RemoteKey::of_aws(self.profile, &variable),
+        };
+        Ok(Some(credentials.into()))
+    }
+}
+
 impl Render for MirrorReport {
     fn render(&self, out: &mut String) -> std::fmt::Result {
         std::fmt::Write::write_fmt(out, format_args!("{self}"))
@@ -110,7 +158,7 @@ fn alias(name: &str) -> Option<ServerAlias> {
 fn server(
     text: &str,
     side: &str,
-    key_file: Option<&Path>,
+    key: KeyFlags<'_>,
     kind: Option<ServerKind>,
 ) -> anyhow::Result<Option<MirrorPlace>> {
     let (first, rest) = text.split_once('/').unwrap_or((text, ""));
@@ -131,31 +179,18 @@ fn server(
             "name a server as http://HOST:PORT/BUCKET or https://HOST/BUCKET, not with {scheme}://"
         ),
     };
-    let (access_key_id, secret_access_key, token) = match (
-        key_file,
-        known,
-        variable("AWS_ACCESS_KEY_ID").zip(variable("AWS_SECRET_ACCESS_KEY")),
-    ) {
-        (Some(file), ..) => read_key(file).map(|(id, secret)| (id, secret, None))?,
-        (None, Some(it), _) if !it.access_key.is_empty() => {
-            (it.access_key, it.secret_key, Some(it.session_token))
-        }
-        (None, _, Some((id, secret))) => (id, secret, variable("AWS_SESSION_TOKEN")),
-        _ => bail!(
-            "there is no key for {}: give --{side}-key-file, or name an alias of mc",
+    let Some(RemoteKey { credentials, region }) = key.find(known)? else {
+        bail!(
+            "there is no key for {}: give --{side}-key-file or --{side}-profile, or name an alias of mc",
             endpoint.origin()
-        ),
-    };
-    let credentials = Credentials {
-        access_key_id,
-        secret_access_key,
-        session_token: token.filter(|it| !it.is_empty()),
+        );
     };
     let kind = kind.map(|it| [StoreKind::Undercroft, StoreKind::Minio, StoreKind::S3][it as usize]);
     Ok(Some(MirrorPlace::Server(ServerPlace {
         endpoint,
         path: path.to_owned(),
         credentials,
+        region,
         kind,
     })))
 }
@@ -179,27 +214,34 @@ async fn first_signal() {
 
 impl MirrorArgs {
     fn places(&self) -> anyhow::Result<[MirrorPlace; 2]> {
-        let from =
-            match server(&self.from[0], "from", self.from_key_file.as_deref(), self.from_kind)? {
-                Some(_) if self.from.len() > 1 => {
-                    bail!("only the drives of a MinIO can be several sources")
-                }
-                Some(server) => server,
-                None => {
-                    let dirs = self
-                        .from
-                        .iter()
-                        .map(|it| container::expand(it).map_err(anyhow::Error::msg));
-                    MirrorPlace::Directories(
-                        dirs.collect::<anyhow::Result<Vec<_>>>()?
-                            .concat()
-                            .into_iter()
-                            .map(PathBuf::from)
-                            .collect(),
-                    )
-                }
-            };
-        let to = match server(&self.to, "to", self.to_key_file.as_deref(), self.to_kind)? {
+        let from_key = KeyFlags {
+            file: self.from_key_file.as_deref(),
+            profile: self.from_profile.as_deref(),
+            is_anonymous: self.from_anonymous,
+        };
+        let to_key = KeyFlags {
+            file: self.to_key_file.as_deref(),
+            profile: self.to_profile.as_deref(),
+            is_anonymous: false,
+        };
+        let from = match server(&self.from[0], "from", from_key, self.from_kind)? {
+            Some(_) if self.from.len() > 1 => {
+                bail!("only the drives of a MinIO can be several sources")
+            }
+            Some(server) => server,
+            None => {
+                let dirs =
+                    self.from.iter().map(|it| container::expand(it).map_err(anyhow::Error::msg));
+                MirrorPlace::Directories(
+                    dirs.collect::<anyhow::Result<Vec<_>>>()?
+                        .concat()
+                        .into_iter()
+                        .map(PathBuf::from)
+                        .collect(),
+                )
+            }
+        };
+        let to = match server(&self.to, "to", to_key, self.to_kind)? {
             Some(server) => server,
             None => {
                 // A mistyped alias must not fill the local disk.
@@ -213,17 +255,6 @@ impl MirrorArgs {
                 MirrorPlace::Directories(vec![self.to.clone().into()])
             }
         };
-        if let (MirrorPlace::Directories(sources), MirrorPlace::Directories(_)) = (&from, &to) {
-            let target = std::path::absolute(&self.to)?;
-            let overlaps = |it: &PathBuf| {
-                std::path::absolute(it)
-                    .is_ok_and(|it| target.starts_with(&it) || it.starts_with(&target))
-            };
-            ensure!(
-                !sources.iter().any(overlaps),
-                "the source and the target lie inside each other"
-            );
-        }
         Ok([from, to])
     }
 
@@ -244,9 +275,13 @@ impl MirrorArgs {
         let tls = outbound.tls(&RealDisk).context("--ca-file cannot be used")?;
         let client = OutboundClient::unguarded(tls, outbound.proxies()?, clock.clone());
         let options = MirrorOptions {
-            is_dry: self.dry_run,
+            is_dry: self.dry_run || self.repair_only,
+            repairs: self.repair_only,
             deletes: self.delete,
-            verifies: self.verify,
+            allows_empty_source: self.allow_empty_source,
+            max_removals: self.max_delete,
+            asks: !self.yes && std::io::stdin().is_terminal() && std::io::stderr().is_terminal(),
+            verifies: self.verify || self.repair_only,
             has_identities: !self.no_users,
             watch: self.watch.then_some(self.interval),
             bandwidth,

@@ -14,7 +14,7 @@ use types::{BucketId, BucketName};
 
 use crate::error::ReplicationError;
 use crate::limits::TargetLimits;
-use crate::setup::TargetSetup;
+use crate::setup::{PreparedTarget, TargetSetup};
 use crate::target::{ReplicationTarget, TargetKind, split_url};
 use s3_client::pace::BANDWIDTH_MIN;
 
@@ -151,8 +151,10 @@ impl Replication {
             new.options.prefix.clone().or_else(|| Some(former.as_ref()?.rules().pop()?.prefix));
         let prefix = &prefix.unwrap_or_else(|| limits.prefix.clone());
         let client = &self.client(&url, &region, new.key.clone())?;
-        let setup = TargetSetup { client, source: bucket_id, has_lock, region: &region, prefix };
-        let (kind, is_created) = Box::pin(setup.run(new.kind.or(same.map(|it| it.kind)))).await?;
+        let keeps_deleted = limits.keeps_deleted == Some(true);
+        let setup = TargetSetup { client, source: bucket_id, has_lock, keeps_deleted, prefix };
+        let PreparedTarget { kind, is_created, is_versioned } =
+            Box::pin(setup.run(new.kind.or(same.map(|it| it.kind)))).await?;
         let bandwidth = new.bandwidth.or(former.as_ref().and_then(|it| it.target.bandwidth));
         // The cursor says nothing about another bucket.
         let must_fill = former.as_ref().is_some_and(|it| it.progress.is_some())
@@ -163,8 +165,9 @@ impl Replication {
             bucket_id,
             name,
             url,
-            region,
+            region: client.region(),
             kind,
+            is_unversioned: !is_versioned,
             bandwidth: bandwidth.filter(|limit| *limit > 0),
             limits,
             sealed_secret: String::new(),
@@ -188,7 +191,8 @@ impl Replication {
         key: &Credentials,
     ) -> Result<(), ReplicationError> {
         let place = ReplicationTarget::key(target.bucket_id, &target.name)?;
-        let secret = format!("{}:{}", key.access_key_id, key.secret_access_key);
+        let token = key.session_token.as_ref().map(|it| format!("\n{it}")).unwrap_or_default();
+        let secret = format!("{}:{}{token}", key.access_key_id, key.secret_access_key);
         transact(&self.feeds.runtime, || async {
             let sealer = self.keychain.sealer().await?.ok_or(ReplicationError::NoKeyring)?;
             let target = ReplicationTarget {

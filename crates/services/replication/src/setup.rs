@@ -2,7 +2,8 @@
 
 use http::Method;
 use outbound::HttpReply;
-use s3_client::{BucketClient, S3Error, S3Request};
+use s3_client::{BucketClient, S3Error, S3Request, parse_document};
+use serde::Deserialize;
 use types::BucketId;
 
 use crate::error::ReplicationError;
@@ -17,8 +18,34 @@ pub(crate) struct TargetSetup<'a> {
     pub(crate) client: &'a BucketClient,
     pub(crate) source: BucketId,
     pub(crate) has_lock: bool,
-    pub(crate) region: &'a str,
+    pub(crate) keeps_deleted: bool,
     pub(crate) prefix: &'a str,
+}
+
+/// The facts that the setup has learned.
+pub(crate) struct PreparedTarget {
+    pub(crate) kind: TargetKind,
+    pub(crate) is_created: bool,
+    pub(crate) is_versioned: bool,
+}
+
+/// The switch in the configuration of versioning or of object lock.
+#[derive(Deserialize)]
+struct BucketSwitch {
+    #[serde(default, rename = "Status", alias = "ObjectLockEnabled")]
+    status: String,
+}
+
+/// Whether the bucket's versioning is enabled now, so that a plain DELETE erases nothing.
+pub(crate) async fn keeps_versions(client: &BucketClient) -> Result<bool, S3Error> {
+    match client.bucket(Method::GET).query("versioning", "").send().await {
+        Err(error) if error.is_unsupported() => Ok(false),
+        reply => is_enabled(&reply?, "VersioningConfiguration"),
+    }
+}
+
+fn is_enabled(reply: &HttpReply, root: &str) -> Result<bool, S3Error> {
+    Ok(parse_document::<BucketSwitch>(&reply.body, root)?.status == "Enabled")
 }
 
 fn failed(step: &'static str) -> impl Fn(S3Error) -> ReplicationError {
@@ -26,62 +53,79 @@ fn failed(step: &'static str) -> impl Fn(S3Error) -> ReplicationError {
 }
 
 impl TargetSetup<'_> {
-    /// Returns the kind of the target, and whether its bucket is new.
     pub(crate) async fn run(
         &self,
         asked: Option<TargetKind>,
-    ) -> Result<(TargetKind, bool), ReplicationError> {
-        let mut is_created = false;
-        let versioning = |method| self.client.bucket(method).query("versioning", "");
-        let reply = match versioning(Method::GET).send().await {
-            Err(error) if error.code() == "NoSuchBucket" => {
-                self.create()
-                    .send()
-                    .await
-                    .map_err(failed("create the target's bucket (you may create it yourself)"))?;
-                is_created = true;
-                versioning(Method::GET).send().await
-            }
-            reply => reply,
-        };
-        let reply = match reply {
-            Err(error) if error.status() == Some(501) && !self.has_lock => {
-                return Ok((TargetKind::S3, is_created));
-            }
-            reply => reply.map_err(failed("read the target's versioning"))?,
-        };
-        let kind = self.kind_of(&reply, asked)?;
-        if !String::from_utf8_lossy(&reply.body).contains("<Status>Enabled<") {
-            let document = format!(
-                "<VersioningConfiguration {NAMESPACE}><Status>Enabled</Status></VersioningConfiguration>"
-            );
-            match versioning(Method::PUT).checked_document(document).send().await {
-                Err(error) if error.status() == Some(501) && kind == TargetKind::S3 => {}
-                reply => drop(reply.map_err(failed("enable the target's versioning"))?),
-            }
+    ) -> Result<PreparedTarget, ReplicationError> {
+        let mut reply = self.versioning(Method::GET).send().await;
+        let is_created = reply.as_ref().is_err_and(|error| error.code() == "NoSuchBucket");
+        if is_created {
+            let created = self.client.create_bucket(|request| self.with_lock(request)).await;
+            created.map_err(failed("create the target's bucket (you may create it yourself)"))?;
+            reply = self.versioning(Method::GET).send().await;
+        }
+        let mut target = PreparedTarget { kind: TargetKind::S3, is_created, is_versioned: false };
+        if !reply.as_ref().is_err_and(S3Error::is_unsupported) {
+            let reply = reply.map_err(failed("read the target's versioning"))?;
+            target.kind = self.kind_of(&reply, asked)?;
+            let enabled = self.enable_versioning(&reply).await;
+            target.is_versioned = enabled.map_err(failed("enable the target's versioning"))?;
+        }
+        if !target.is_versioned && self.keeps_deleted {
+            return Err(ReplicationError::invalid(
+                "the target has no versioning, so each delete or overwrite would erase its copy: \
+                 --keep-deleted needs another target",
+            ));
         }
         if self.has_lock {
-            let reply = self.client.bucket(Method::GET).query("object-lock", "").send().await;
-            reply.map_err(failed("find object lock on the target, which the source has"))?;
+            self.require_lock().await?;
         }
-        if kind != TargetKind::S3 {
-            self.test_key().await?;
+        match target.kind {
+            TargetKind::S3 => self.test_write().await?,
+            _ if target.is_versioned => self.test_replica().await?,
+            _ => {
+                return Err(ReplicationError::invalid(
+                    "the target has no versioning, so it needs --kind s3",
+                ));
+            }
         }
-        Ok((kind, is_created))
+        Ok(target)
     }
 
-    fn create(&self) -> S3Request {
-        let mut request = self.client.bucket(Method::PUT);
+    fn versioning(&self, method: Method) -> S3Request {
+        self.client.bucket(method).query("versioning", "")
+    }
+
+    fn with_lock(&self, request: S3Request) -> S3Request {
         if self.has_lock {
-            request = request.header("x-amz-bucket-object-lock-enabled", "true");
+            request.header("x-amz-bucket-object-lock-enabled", "true")
+        } else {
+            request
         }
-        if self.region == "us-east-1" {
-            return request;
+    }
+
+    /// Returns whether the target reports versioning afterwards. A server may accept the setting and ignore it.
+    async fn enable_versioning(&self, current: &HttpReply) -> Result<bool, S3Error> {
+        if is_enabled(current, "VersioningConfiguration")? {
+            return Ok(true);
         }
-        let region = format!("<LocationConstraint>{}</LocationConstraint>", self.region);
-        request.document(format!(
-            "<CreateBucketConfiguration {NAMESPACE}>{region}</CreateBucketConfiguration>"
-        ))
+        let document = format!(
+            "<VersioningConfiguration {NAMESPACE}><Status>Enabled</Status></VersioningConfiguration>"
+        );
+        match self.versioning(Method::PUT).checked_document(document).send().await {
+            Ok(_) => keeps_versions(self.client).await,
+            Err(error) if error.is_unsupported() => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn require_lock(&self) -> Result<(), ReplicationError> {
+        let reply = self.client.bucket(Method::GET).query("object-lock", "").send().await;
+        let found = reply.and_then(|reply| is_enabled(&reply, "ObjectLockConfiguration"));
+        if found.map_err(failed("find object lock on the target, which the source has"))? {
+            return Ok(());
+        }
+        Err(ReplicationError::invalid("the source has object lock: enable it on the target too"))
     }
 
     fn kind_of(
@@ -104,9 +148,22 @@ impl TargetSetup<'_> {
         }
     }
 
+    fn test_request(&self, method: Method) -> S3Request {
+        self.client.object(method, &format!("{}undercroft-check", self.prefix))
+    }
+
+    /// Beginning an upload needs the right to write, and stores no object.
+    async fn test_write(&self) -> Result<(), ReplicationError> {
+        let begun = self.test_request(Method::POST).begin_upload().await;
+        let id = begun.map_err(failed("write to the target (s3:PutObject)"))?;
+        // Replication works without the right to abort, and this upload holds no bytes.
+        drop(self.test_request(Method::DELETE).query("uploadId", &id).send().await);
+        Ok(())
+    }
+
     /// MinIO's check: the target decides on the permission, and refuses the write with a code of its own.
-    async fn test_key(&self) -> Result<(), ReplicationError> {
-        let request = self.client.object(Method::PUT, &format!("{}undercroft-check", self.prefix));
+    async fn test_replica(&self) -> Result<(), ReplicationError> {
+        let request = self.test_request(Method::PUT);
         let request = as_replica(request, "00000000-0000-4000-8000-000000000001");
         match request.header("x-minio-source-replication-check", "true").send().await {
             Err(error) if error.code() != "ReplicationPermissionCheck" => {

@@ -33,11 +33,15 @@ pub struct ReplicationTarget {
     pub region: String,
     /// The kind of server.
     pub kind: TargetKind,
+    /// Set if `replicate add` found that the target has no versioning.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unversioned: bool,
     /// The most bytes a second.
     pub bandwidth: Option<u64>,
     #[serde(default)]
     pub(crate) limits: TargetLimits,
-    /// The key's id, a colon and its secret. `host` reseals the field of this name in a rotation of the keyring.
+    /// The key's id, a colon and its secret; for a temporary key also a line feed and its token.
+    /// `host` reseals the field of this name in a rotation of the keyring.
     pub(crate) sealed_secret: String,
 }
 
@@ -116,10 +120,11 @@ impl Replication {
         let text = opened.as_ref().and_then(|bytes| std::str::from_utf8(bytes).ok());
         let (id, secret) =
             text.and_then(|it| it.split_once(':')).ok_or(ReplicationError::NoKeyring)?;
+        let (secret, token) = secret.split_once('\n').unwrap_or((secret, ""));
         Ok(Credentials {
             access_key_id: id.to_owned(),
             secret_access_key: secret.to_owned(),
-            session_token: None,
+            session_token: (!token.is_empty()).then(|| token.to_owned()),
         })
     }
 }

@@ -15,6 +15,7 @@ mod kms;
 mod logs;
 mod losses;
 mod quotas;
+pub(crate) mod remote_keys;
 pub(crate) mod replicate;
 mod reports;
 mod snapshots;

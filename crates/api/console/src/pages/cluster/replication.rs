@@ -23,6 +23,7 @@ pub(super) async fn add(visit: &Visit) -> Outcome {
         url: SecretUrl(form.required("url")?.to_owned()),
         access_key_id: form.required("key_id")?.to_owned(),
         secret_access_key: SecretUrl(form.required("secret")?.to_owned()),
+        session_token: None,
         region: form.optional("region").map(str::to_owned),
         kind: None,
         prefix: Some(form.text("prefix").to_owned()).filter(|prefix| !prefix.is_empty()),
