@@ -84,6 +84,16 @@ fn a_second_site_gets_each_version() {
 }
 
 #[test]
+fn completed_means_that_the_target_holds_the_version() {
+    soak::needs!(Python);
+    let here = Site::start();
+    let there = Site::start();
+    pass(there.as_second_of(script("feeds/confirmation_suite.py", &here.server, &here.scratch)));
+    here.finish();
+    there.finish();
+}
+
+#[test]
 fn denies_and_limits_hold_for_replicas_and_other_extensions() {
     soak::needs!(Python);
     let site = Site::start();

@@ -1,0 +1,171 @@
+"""`COMPLETED` means that the target holds the version, and a deletion on one site removes nothing else on the other."""
+
+import datetime
+import http.client
+import http.server
+import os
+import threading
+import urllib.parse
+from typing import Any
+
+from botocore.exceptions import ClientError
+from harness.cases import Case, main
+from harness.common import ENDPOINT, ROOT, ask, request, unique
+from harness.feeds import Site, put_in_parts, versions, wait_for
+
+HERE = Site(ENDPOINT, os.environ["UC_META"])
+THERE = Site(os.environ["UC_SECOND"], os.environ["UC_SECOND_META"])
+
+
+class OddTarget(http.server.BaseHTTPRequestHandler):
+    """Forwards requests to the second site. The object's key chooses a habit of another server."""
+
+    def forward(self) -> None:
+        body = self.rfile.read(int(self.headers.get("content-length", "0")))
+        url = urllib.parse.urlsplit(self.path)
+        key = url.path.rpartition("/")[2]
+        if key == "refused" and self.command == "PUT":
+            self.refuse(412, "PreconditionFailed", "A condition does not hold")
+            return
+        if key == "tagged" and ("x-amz-tagging" in self.headers or "tagging" in url.query):
+            self.refuse(501, "NotImplemented", "Header 'x-amz-tagging' not implemented")
+            return
+        connection = http.client.HTTPConnection(urllib.parse.urlsplit(THERE.endpoint).netloc)
+        connection.request(self.command, self.path, body, dict(self.headers))
+        reply = connection.getresponse()
+        hidden = ("transfer-encoding", "x-amz-object-lock-") if key == "unlocked" else ("transfer-encoding",)
+        headers = {name.lower(): value for name, value in reply.getheaders() if not name.lower().startswith(hidden)}
+        if key == "kms" and "etag" in headers:
+            headers |= {"etag": f'"{"5" * 32}"', "x-amz-server-side-encryption": "aws:kms"}
+        self.answer(reply.status, headers, reply.read())
+        connection.close()
+
+    def refuse(self, status: int, code: str, message: str) -> None:
+        self.answer(status, {}, f"<Error><Code>{code}</Code><Message>{message}</Message></Error>".encode())
+
+    def answer(self, status: int, headers: dict[str, str], body: bytes) -> None:
+        self.send_response_only(status)
+        for name, value in headers.items():
+            self.send_header(name, value)
+        self.end_headers()
+        self.wfile.write(body)
+
+    do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = forward
+
+
+class SitesCase(Case):
+    def setUp(self) -> None:
+        self.bucket = unique("sure")
+        self.s3.create_bucket(Bucket=self.bucket)
+
+    def link(self, *flags: str, endpoint: str = THERE.endpoint) -> None:
+        HERE.replicate(self.bucket, f"{endpoint}/{self.bucket}", *flags)
+        HERE.catch_up(self.bucket)
+
+    def resync(self, *flags: str) -> None:
+        HERE.ask("replicate", "resync", self.bucket, *flags)
+        HERE.catch_up(self.bucket)
+
+    def status(self, key: str, **version: str) -> str | None:
+        return self.s3.head_object(Bucket=self.bucket, Key=key, **version).get("ReplicationStatus")
+
+    def there(self, key: str) -> Any:
+        return THERE.s3.get_object(Bucket=self.bucket, Key=key, ChecksumMode="ENABLED")
+
+    def remove_null(self, key: str) -> None:
+        self.s3.delete_object(Bucket=self.bucket, Key=key, VersionId="null")
+        HERE.catch_up(self.bucket)
+
+
+class SecondSite(SitesCase):
+    def test_the_removal_of_null_spares_the_targets_own_object(self) -> None:
+        for kind in ("undercroft", "s3"):
+            self.setUp()
+            THERE.s3.create_bucket(Bucket=self.bucket)
+            THERE.s3.put_object(Bucket=self.bucket, Key="k", Body=b"theirs")
+            self.put("k", b"ours")
+            self.link("--only-new", "--kind", kind)
+            self.remove_null("k")
+            self.assertEqual(self.there("k")["Body"].read(), b"theirs")
+
+    def test_a_recreated_bucket_sends_its_new_null_version(self) -> None:
+        self.put("k", b"trial")
+        self.link()
+        self.remove_null("k")
+        self.assertEqual(versions(THERE.s3, self.bucket), [])
+        HERE.ask("replicate", "remove", self.bucket)
+        self.s3.delete_bucket(Bucket=self.bucket)
+        self.s3.create_bucket(Bucket=self.bucket)
+        self.put("k", b"real")
+        self.link()
+        self.assertEqual((self.status("k"), self.there("k")["Body"].read()), ("COMPLETED", b"real"))
+
+    def test_a_version_that_the_target_refuses_as_deleted_is_not_completed(self) -> None:
+        self.put("k", b"x")
+        self.link()
+        THERE.s3.delete_object(Bucket=self.bucket, Key="k", VersionId="null")
+        self.resync()
+        self.assertEqual(self.status("k"), "FAILED")
+        self.assertRaises(ClientError, self.there, "k")
+
+    def test_a_forced_deletion_of_the_bucket_waits_for_the_end_of_its_link(self) -> None:
+        def force() -> int:
+            return ask(request("DELETE", f"/{self.bucket}", [], {"x-minio-force-delete": "true"}).sign(ROOT)).status
+
+        self.put("k", b"x")
+        self.link()
+        self.assertEqual((force(), self.read("k")), (405, b"x"))
+        HERE.ask("replicate", "remove", self.bucket)
+        self.assertEqual((force(), self.there("k")["Body"].read()), (204, b"x"))
+
+    def test_a_copy_keeps_a_checksum_that_its_parts_lack(self) -> None:
+        put_in_parts(self.s3, self.bucket, "parts", [b"one part"])
+        copies = {}
+        for algorithm in ("CRC32", "SHA256"):
+            source = f"{self.bucket}/parts"
+            made = self.s3.copy_object(
+                Bucket=self.bucket, Key=algorithm, CopySource=source, ChecksumAlgorithm=algorithm
+            )
+            copies[algorithm] = made["CopyObjectResult"]
+        self.link()
+        for algorithm, copy in copies.items():
+            for field in ("ETag", f"Checksum{algorithm}"):
+                self.assertEqual(self.there(algorithm).get(field), copy[field])
+
+
+class PlainTarget(SitesCase):
+    def test_new_headers_arrive_and_unsent_history_is_not_completed(self) -> None:
+        self.put("k", b"x", ContentType="text/plain")
+        self.link("--kind", "s3")
+        HERE.ask("replicate", "remove", self.bucket)
+        unsent = self.put("k", b"y")["VersionId"]
+        self.put("k", b"x", ContentType="text/html")
+        self.link("--kind", "s3")
+        self.assertEqual(self.there("k")["ContentType"], "text/html")
+        self.assertEqual([self.status("k", VersionId=it) for it in ("null", unsent)], ["COMPLETED", "FAILED"])
+
+    def test_the_habits_of_other_servers_cause_no_false_answer(self) -> None:
+        server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), OddTarget)
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        self.bucket = unique("odd")
+        self.s3.create_bucket(Bucket=self.bucket, ObjectLockEnabledForBucket=True)
+        until = datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=1)
+        lock = {"ObjectLockMode": "GOVERNANCE", "ObjectLockRetainUntilDate": until}
+        self.put("kms", b"bytes", **lock)
+        self.put("tagged", b"bytes", Tagging="a=b")
+        self.link("--kind", "s3", endpoint=f"http://127.0.0.1:{server.server_port}")
+        self.resync()
+        self.assertEqual([key for key, *_ in versions(THERE.s3, self.bucket)], ["kms", "tagged"])
+        self.assertEqual((self.status("kms"), self.status("tagged")), ("COMPLETED", "COMPLETED"))
+        report = HERE.run("replicate", "verify", self.bucket).stdout
+        self.assertTrue("tagged" in report and "kms" not in report, report)
+        THERE.s3.put_object(Bucket=self.bucket, Key="kms", Body=b"other", **lock)
+        self.assertIn("other bytes", HERE.run("replicate", "verify", self.bucket).stdout)
+        for key in ("refused", "unlocked"):
+            self.put(key, b"x", **lock)
+        wait_for(lambda: "PENDING" not in (self.status("refused"), self.status("unlocked")), "both attempts")
+        self.assertEqual((self.status("refused"), self.status("unlocked")), ("FAILED", "FAILED"))
+
+
+if __name__ == "__main__":
+    main()
