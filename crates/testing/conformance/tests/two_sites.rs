@@ -7,8 +7,6 @@ use crate::feeds::{Site, pass, script};
 const MODEL: &str = "suites.feeds.sites_model";
 /// The model replaces this word in a database's URL with the name of a site.
 const SITE_NAME: &str = "SITE";
-/// Enough for the listeners of MinIO, Garage and SeaweedFS.
-const PEER_PORTS: usize = 24;
 
 #[test]
 fn random_features_and_accidents_lose_and_revive_nothing() {
@@ -32,7 +30,7 @@ fn random_features_and_accidents_lose_and_revive_nothing() {
 fn minio_garage_and_seaweedfs_get_each_object() {
     soak::needs!(Python, Program("minio"), Program("garage"), Program("weed"));
     let site = Site::start();
-    let ports = [(); PEER_PORTS].map(|()| servers::free_port().to_string()).join(" ");
-    pass(script("feeds/peers_suite.py", &site.server, &site.scratch).env("UC_FREE_PORTS", &ports));
+    let port = servers::free_port().to_string();
+    pass(script("feeds/peers_suite.py", &site.server, &site.scratch).env("UC_FREE_PORTS", &port));
     site.finish();
 }

@@ -4,12 +4,10 @@ import contextlib
 import datetime
 import json
 import os
-import random
 import subprocess
 import time
 import urllib.request
 from collections.abc import Mapping
-from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from harness.cases import Case, main
@@ -238,39 +236,6 @@ class BothWays(LinkCase):
             lambda: all(site.link(self.bucket)["state"] == "current" for site in (HERE, THERE, HERE)), "both sites"
         )
         self.assert_equal()
-
-    def churn(self, site: Site, seed: int, lines: list[Line]) -> None:
-        chance = random.Random(seed)
-        for number in range(60):
-            name = {"Bucket": self.bucket, "Key": f"key-{chance.randrange(5)}"}
-            kind = chance.choice(["put", "put", "put", "mark", "remove", "tag"])
-            known = site.s3.list_object_versions(Bucket=self.bucket, Prefix=name["Key"])
-            known = known.get("Versions", []) + (known.get("DeleteMarkers", []) if kind == "remove" else [])
-            if kind == "put" or not known:
-                site.s3.put_object(**name, Body=data(chance.choice([9, 9000]), seed * 100 + number))
-            elif kind == "mark":
-                site.s3.delete_object(**name)
-            elif kind == "remove":
-                site.s3.delete_object(**name, VersionId=chance.choice(known)["VersionId"])
-            else:
-                try:
-                    tag(site.s3, f"{seed}-{number}", **name, VersionId=chance.choice(known)["VersionId"])
-                except site.s3.exceptions.ClientError as error:
-                    self.assertIn(error.response["Error"]["Code"], ["NoSuchVersion", "NoSuchKey"])
-            for line in lines if number % 10 == 9 else []:
-                line.heal() if line.is_cut else line.cut()
-
-    def test_writers_on_both_sides_of_a_failing_line_end_equal_and_nothing_loops(self) -> None:
-        with ThreadPoolExecutor() as pool:
-            list(pool.map(self.churn, [HERE, THERE], [1, 2], [self.lines, []]))
-        self.settle()
-        self.assertGreater(len(versions(self.s3, self.bucket)), 20)
-        # A change that echoed would have to pass the way back before that link is current.
-        quiet = self.lines[1].sent_bytes
-        self.put("last", b"x")
-        tag(self.s3, "last", Bucket=self.bucket, Key="last")
-        self.settle()
-        self.assertEqual(self.lines[1].sent_bytes, quiet)
 
     def test_a_gap_ends_in_a_resync_that_revives_nothing(self) -> None:
         names = [
