@@ -1,21 +1,26 @@
-//! Compares the versions of one key on both sides, and makes the target's equal.
+//! Compares the versions of one key on both sides, and makes the changes that the planner permits.
+//!
+//! Versions that only the target has wait for the [sweep](crate::sweep).
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
-use aws_lc_rs::digest::{self, SHA256};
-use futures::TryStreamExt as _;
-use http::Method;
-use quick_xml::escape::escape;
-
+use crate::content;
 use crate::copy::VersionCopy;
-use crate::details::{VersionDetails, time_text};
-use crate::fault::{FaultKind, MirrorResult, retry};
+use crate::details::VersionDetails;
+use crate::fault::{FaultKind, MirrorFault, MirrorResult, retry};
 use crate::pass::{MirrorPass, PassMode};
+use crate::plan::objects::{
+    Amendment, Counterpart, DetailGap, Mismatch, Replacement, TagSet, detail_gaps,
+};
+use crate::plan::{Harm, Permit, Refusal};
 use crate::report::Severity;
 use crate::run::MirrorJob;
+use crate::stores::folder::FolderStore;
 use crate::stores::{KeyAddress, ListedVersion, MirrorTarget, NULL_ID, ObjectStore, StoreKind};
+use crate::version_ids::{id_in_target, same_id};
 
 const NANOS_PER_MILLI: i128 = 1_000_000;
+const NANOS_PER_SECOND: i128 = 1_000_000_000;
 
 /// One key on both sides.
 pub(crate) struct KeyPair<'a> {
@@ -27,170 +32,137 @@ pub(crate) struct KeyPair<'a> {
     pub(crate) is_versioned: bool,
 }
 
-/// The number in an id of Undercroft or MinIO, in one spelling.
-fn digits_of(id: &str) -> Option<String> {
-    let digits = id.replace('-', "").to_ascii_lowercase();
-    let is_uuid = id.split('-').map(str::len).eq([8, 4, 4, 4, 12]);
-    ((is_uuid || id.len() == 32)
-        && digits.len() == 32
-        && digits.bytes().all(|it| it.is_ascii_hexdigit()))
-    .then_some(digits)
+/// Both sides' versions of one key, newest first.
+pub(crate) struct KeyVersions {
+    pub(crate) from: Vec<ListedVersion>,
+    pub(crate) to: Vec<ListedVersion>,
 }
 
-/// The id under which a target of `kind` keeps the version `id` of a source of `origin`. An id that it cannot spell
-/// becomes a UUID that every run derives alike.
-pub(crate) fn id_in_target(id: &str, origin: StoreKind, kind: StoreKind) -> String {
-    if id == NULL_ID || (origin == StoreKind::Undercroft && kind == origin) {
-        return id.to_owned();
-    }
-    let derived = || types::hex::encode(&digest::digest(&SHA256, id.as_bytes()).as_ref()[..16]);
-    let digits = digits_of(id).unwrap_or_else(derived);
-    [0..8, 8..12, 12..16, 16..20, 20..32].map(|range| &digits[range]).join("-")
+/// Whether each of the source's versions of a key could be read and handled.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum KeyOutcome {
+    Complete,
+    Incomplete,
 }
 
-fn same_id(id: &str) -> String {
-    digits_of(id).unwrap_or_else(|| id.to_owned())
+pub(crate) fn current(versions: &[ListedVersion]) -> Option<&ListedVersion> {
+    versions.first().filter(|it| !it.is_marker)
 }
 
-fn current(mut versions: Vec<ListedVersion>) -> Vec<ListedVersion> {
-    versions.truncate(1);
-    versions.retain(|it| !it.is_marker);
-    versions
+/// Whether `other` is listed as a copy of `version` would be. Some listings cut dates to seconds.
+fn is_listed_alike(version: &ListedVersion, other: &ListedVersion) -> bool {
+    version.is_marker == other.is_marker
+        && version.size == other.size
+        && version.etag == other.etag
+        && version.date_ns / NANOS_PER_SECOND == other.date_ns / NANOS_PER_SECOND
 }
 
 impl KeyPair<'_> {
     /// Such as `photos/a.jpg (version …)`.
     pub(crate) fn name(&self, version: Option<&ListedVersion>) -> String {
-        let (KeyAddress { bucket, key }, id) = (
-            &self.from,
-            version.map(|it| &it.id).filter(|id| !["", NULL_ID].contains(&id.as_str())),
-        );
-        let slash = if bucket.is_empty() { "" } else { "/" };
-        format!(
-            "{bucket}{slash}{key}{}",
-            id.map(|id| format!(" (version {id})")).unwrap_or_default()
-        )
+        self.from.name(version.map(|it| it.id.as_str()))
     }
 
-    fn note(&self, severity: Severity, cause: &str, version: &ListedVersion) {
-        self.pass.findings.lock().add(severity, cause, &self.name(Some(version)));
-    }
-
-    /// Records the outcome of a step on one version.
-    fn settle(&self, version: &ListedVersion, outcome: MirrorResult<()>) {
-        match outcome {
-            Ok(()) => self.pass.note_answer(),
-            // The next pass sees what has become of it.
-            Err(fault) if fault.is_gone() => {
-                self.note(Severity::Changed, "it changed during the copy", version)
-            }
-            Err(fault) => self.pass.note_fault(&fault, &self.name(Some(version))),
-        }
-    }
-
-    /// Whether the pass may mend a difference. A dry run only names it.
-    fn mends(&self, cause: &str, version: &ListedVersion, is_loss: bool) -> bool {
-        let (is_dry, is_kept) = (self.job.options.is_dry, is_loss && !self.job.options.deletes);
-        if is_kept {
-            self.note(
-                Severity::Differs,
-                &format!("{cause}; --delete makes the target equal"),
-                version,
-            );
-        } else if is_dry {
-            self.note(Severity::Differs, cause, version);
-        }
-        !is_dry && !is_kept
-    }
-
-    /// Whether the target has a version that the source's listing lacks.
-    pub(crate) fn has_extras(&self, from: &[ListedVersion], to: &[ListedVersion]) -> bool {
-        if !self.job.keeps_versions() {
-            return from.first().is_none_or(|it| it.is_marker)
-                && to.first().is_some_and(|it| !it.is_marker);
-        }
-        let ids = std::collections::HashSet::<_>::from_iter(
-            from.iter().map(|it| same_id(&self.target_id(it))),
-        );
-        to.iter().any(|it| !ids.contains(&same_id(&it.id)))
-    }
-
-    fn target_id(&self, version: &ListedVersion) -> String {
+    pub(crate) fn target_id(&self, version: &ListedVersion) -> String {
         id_in_target(&version.id, self.job.source.kind(), self.job.target_kind)
     }
 
-    pub(crate) async fn reconcile(&self, from: Vec<ListedVersion>, to: Vec<ListedVersion>) {
-        let unreadable =
-            Vec::from_iter(from.iter().filter_map(|it| Some((it, it.unreadable.as_ref()?))));
-        unreadable
-            .iter()
-            .for_each(|(version, why)| self.note(why.severity(), &why.message, version));
-        let is_sure = unreadable.is_empty();
-        if self.job.keeps_versions() {
-            return Box::pin(self.reconcile_versions(from, to, is_sure)).await;
+    /// The ids of the versions that only the target lists, oldest first. `None` stands for the current object.
+    pub(crate) fn extras(&self, KeyVersions { from, to }: &KeyVersions) -> Vec<Option<String>> {
+        if to.is_empty() || !self.job.keeps_versions() {
+            let is_extra = current(from).is_none() && current(to).is_some();
+            return if is_extra { vec![None] } else { Vec::new() };
         }
-        if let Some(old) = from.get(1).or(from.first().filter(|it| it.is_marker)) {
-            self.note(
-                Severity::Left,
-                "the target keeps no old versions and delete markers",
-                &ListedVersion { id: String::new(), ..old.clone() },
-            );
-        }
-        match (current(from).pop(), current(to).pop()) {
-            (Some(version), _) if version.unreadable.is_some() => {}
-            (Some(version), other) => self
-                .settle(&version, Box::pin(self.reconcile_current(&version, other.as_ref())).await),
-            (None, Some(extra)) if self.mends("only the target has it", &extra, true) => {
-                self.settle(&extra, self.remove(None, &extra).await)
-            }
-            (None, _) => {}
-        }
+        let ids: HashSet<_> = from.iter().map(|it| same_id(&self.target_id(it))).collect();
+        let extras = to.iter().rev().filter(|it| !ids.contains(&same_id(&it.id)));
+        extras.map(|it| Some(it.id.clone())).collect()
     }
 
-    /// Without `is_sure`, the source may have versions that it cannot list.
+    pub(crate) async fn reconcile(&self, KeyVersions { from, to }: KeyVersions) -> KeyOutcome {
+        let mut is_readable = true;
+        for version in &from {
+            let Some(why) = &version.unreadable else { continue };
+            is_readable = false;
+            self.note(why.severity(), &why.message, version);
+            if why.kind == FaultKind::Damaged {
+                self.pass.doubt(self.job, "the source is damaged");
+            }
+        }
+        let outcome = if self.job.keeps_versions() {
+            Box::pin(self.reconcile_versions(from, &to)).await
+        } else {
+            Box::pin(self.reconcile_current(&from, &to)).await
+        };
+        if is_readable { outcome } else { KeyOutcome::Incomplete }
+    }
+
+    fn note(&self, severity: Severity, cause: &str, version: &ListedVersion) {
+        self.pass.note(severity, cause, &self.name(Some(version)));
+    }
+
+    fn settle(&self, version: &ListedVersion, outcome: MirrorResult<()>) -> KeyOutcome {
+        let Err(fault) = outcome else {
+            self.pass.note_answer();
+            return KeyOutcome::Complete;
+        };
+        self.pass.note_fault(&fault, &self.name(Some(version)));
+        KeyOutcome::Incomplete
+    }
+
+    /// The planner's decision. A loss needs a source that is healthy now, because a pass can take hours.
+    async fn ask(&self, harm: Harm) -> Result<Permit, Refusal> {
+        if harm == Harm::Loss && self.job.mandate().allows_losses() {
+            self.pass.check_health(self.job).await;
+        }
+        self.job.mandate().judge(harm)
+    }
+
+    /// Names a difference that stays.
+    fn keep(&self, refusal: &Refusal, difference: &str, version: &ListedVersion) {
+        self.pass.note_refusal(refusal, difference, &self.name(Some(version)));
+    }
+
     async fn reconcile_versions(
         &self,
         mut from: Vec<ListedVersion>,
-        to: Vec<ListedVersion>,
-        is_sure: bool,
-    ) {
+        to: &[ListedVersion],
+    ) -> KeyOutcome {
         // Dates order the versions, and a listing cuts them to milliseconds.
         let mut before = i128::MIN;
         for version in from.iter_mut().rev() {
             version.date_ns = version.date_ns.max(before.saturating_add(1));
             before = version.date_ns;
         }
+        let places: HashMap<_, _> =
+            to.iter().enumerate().map(|(place, it)| (same_id(&it.id), place)).collect();
         let ids = Vec::from_iter(from.iter().map(|it| self.target_id(it)));
-        let mut others = HashMap::<_, _>::from_iter(
-            to.iter().enumerate().map(|(place, it)| (same_id(&it.id), (place, it))),
-        );
-        let found = Vec::from_iter(ids.iter().map(|id| others.remove(&same_id(id))));
-        if !found.iter().flatten().is_sorted_by_key(|(place, _)| *place) {
-            self.pass.findings.lock().add(
-                Severity::Differs,
-                "its versions are in another order in the target",
-                &self.name(None),
-            );
+        let found = Vec::from_iter(ids.iter().map(|id| places.get(&same_id(id)).copied()));
+        if !found.iter().flatten().is_sorted() {
+            let cause = "its versions are in another order in the target";
+            self.pass.note(Severity::Differs, cause, &self.name(None));
         }
-        for ((version, id), other) in
-            from.iter().zip(&ids).zip(found).rev().filter(|((it, _), _)| it.unreadable.is_none())
-        {
-            if same_id(id) != same_id(&version.id) {
-                self.pass.findings.lock().add_once(
-                    Severity::Left,
-                    "the source's version ids have another form, so the versions got new ones",
-                );
+        let mut outcome = KeyOutcome::Complete;
+        let mut serves_older = false;
+        for (place, version) in from.iter().enumerate().rev() {
+            let id = &ids[place];
+            let other = found[place].map(|place| &to[place]);
+            let is_handled = version.unreadable.is_none() && {
+                let handled = Box::pin(self.reconcile_version(version, id, other)).await;
+                self.settle(version, handled) == KeyOutcome::Complete
+            };
+            if !is_handled {
+                outcome = KeyOutcome::Incomplete;
             }
-            self.settle(
-                version,
-                Box::pin(self.reconcile_version(version, id, other.map(|(_, it)| it))).await,
-            );
-        }
-        for (_, extra) in others.into_values().filter(|_| is_sure) {
-            if self.mends("only the target has it", extra, true) {
-                self.settle(extra, self.remove(Some(&extra.id), extra).await);
+            if is_handled || other.is_some() {
+                serves_older = place > 0 && !version.is_marker;
             }
         }
+        if serves_older {
+            let cause =
+                "its newest version is missing, so the target serves an older one as current";
+            self.pass.note(Severity::Differs, cause, &self.name(None));
+        }
+        outcome
     }
 
     async fn reconcile_version(
@@ -199,142 +171,207 @@ impl KeyPair<'_> {
         id: &str,
         other: Option<&ListedVersion>,
     ) -> MirrorResult<()> {
-        let Some(other) = other else { return self.copy_missing(version, Some(id)).await };
-        let facts = |it: &ListedVersion| {
-            (it.is_marker, it.size, it.etag.clone(), it.date_ns / NANOS_PER_MILLI / 1000)
-        };
-        let cause = match facts(version) == facts(other) {
-            true if version.is_marker => None,
-            true => self.reconcile_details(version, other).await?,
-            false => Some("its size, ETag or date differs"),
-        };
-        // A null version that the source has replaced is no loss. Any other difference has arisen in the target.
-        let is_loss =
-            id != NULL_ID || other.date_ns / NANOS_PER_MILLI > version.date_ns / NANOS_PER_MILLI;
-        if cause.is_some_and(|cause| self.mends(cause, version, is_loss)) {
-            if self.is_versioned {
-                self.remove(Some(&other.id), other).await?;
-            }
-            self.copy(version, Some(id)).await?;
+        if id != version.id && same_id(id) != same_id(&version.id) {
+            self.pass.findings.lock().add_once(
+                Severity::Left,
+                "the source's version ids have another form, so the versions got new ones",
+            );
         }
-        Ok(())
+        let Some(other) = other else { return self.copy_missing(version, Some(id)).await };
+        let mismatch = if !is_listed_alike(version, other) {
+            Some(Mismatch::Content)
+        } else if version.is_marker {
+            None
+        } else if self.pass.mode == PassMode::Verify && !self.has_same_bytes(version, other).await?
+        {
+            Some(Mismatch::WrongBytes)
+        } else {
+            self.reconcile_details(version, other).await?
+        };
+        let Some(mismatch) = mismatch else { return Ok(()) };
+        Box::pin(self.replace(version, Some(id), other, mismatch)).await
     }
 
-    async fn reconcile_current(
+    async fn reconcile_current(&self, from: &[ListedVersion], to: &[ListedVersion]) -> KeyOutcome {
+        if from.len() > 1 || from.iter().any(|it| it.is_marker) {
+            let cause = "the target keeps no old versions and delete markers";
+            self.pass.note(Severity::Left, cause, &self.name(None));
+        }
+        let Some(version) = current(from).filter(|it| it.unreadable.is_none()) else {
+            return KeyOutcome::Complete;
+        };
+        self.settle(version, Box::pin(self.reconcile_object(version, to.first())).await)
+    }
+
+    /// `other` may be a delete marker, which counts as a write with a date like any other.
+    async fn reconcile_object(
         &self,
         version: &ListedVersion,
         other: Option<&ListedVersion>,
     ) -> MirrorResult<()> {
-        if let MirrorTarget::Folder(folder) = &self.job.target {
+        let is_to_folder = self.job.target_kind == StoreKind::Folder;
+        if is_to_folder && let MirrorTarget::Folder(folder) = &self.job.target {
             folder.path_of(&self.to)?;
             if self.to.key.ends_with('/') {
-                let severity = if version.size > 0 { Severity::Left } else { Severity::Note };
-                self.note(severity, "a key that ends in a slash becomes a folder, which is no object on the way back", version);
-                return if self.job.options.is_dry {
-                    Ok(())
-                } else {
-                    folder.ensure_folder(&self.to)
-                };
+                return self.make_folder(folder, version);
             }
-            if self.details(&*self.job.source, &self.from, version, true).await?.exceeds_file() {
+            if self.details(&*self.job.source, &self.from, version).await?.exceeds_file() {
                 self.note(Severity::Left, "a file keeps no metadata, tags or lock", version);
             }
         }
         let Some(other) = other else { return self.copy_missing(version, None).await };
-        let (date, other_date) =
-            (version.date_ns / NANOS_PER_MILLI, other.date_ns / NANOS_PER_MILLI);
-        let is_same = match self.job.target_kind {
-            _ if version.size != other.size => false,
-            StoreKind::Folder => date == other_date,
-            _ if version.etag == other.etag => true,
-            // Some servers list whole seconds.
-            _ => {
-                other_date / 1000 >= date / 1000
-                    && (other_date >= date || other_date % 1000 == 0)
-                    && !self.has_digests(version, other).await?
-            }
-        };
-        let cause = if is_same {
+        let is_file_of_version = is_to_folder
+            && version.size == other.size
+            && version.date_ns / NANOS_PER_MILLI == other.date_ns / NANOS_PER_MILLI;
+        let mismatch = if !other.is_marker && self.has_same_bytes(version, other).await? {
             self.reconcile_details(version, other).await?
+        } else if is_file_of_version && self.pass.mode == PassMode::Verify {
+            Some(Mismatch::WrongBytes)
         } else {
-            Some("its size, ETag or date differs")
+            Some(Mismatch::Content)
         };
-        let is_loss = self.job.target_kind == StoreKind::Folder && other_date > date;
-        if cause.is_some_and(|cause| self.mends(cause, version, is_loss)) {
-            self.copy(version, None).await?;
-        }
-        Ok(())
+        let Some(mismatch) = mismatch else { return Ok(()) };
+        Box::pin(self.replace(version, None, other, mismatch)).await
     }
 
-    /// Whether both ETags are digests of the whole bytes, so that a difference between them counts.
-    async fn has_digests(
+    fn make_folder(&self, folder: &FolderStore, version: &ListedVersion) -> MirrorResult<()> {
+        let severity = if version.size > 0 { Severity::Left } else { Severity::Note };
+        let cause =
+            "a key that ends in a slash becomes a folder, which is no object on the way back";
+        self.note(severity, cause, version);
+        if self.job.options.is_dry { Ok(()) } else { folder.ensure_folder(&self.to) }
+    }
+
+    async fn has_same_bytes(
         &self,
         version: &ListedVersion,
         other: &ListedVersion,
     ) -> MirrorResult<bool> {
-        if version.etag.len() != 32 || other.etag.len() != 32 {
-            return Ok(false);
-        }
-        let (ours, theirs) = self.both_details(version, other, false).await?;
-        Ok([ours, theirs].iter().all(|it| it.encryption.as_ref().is_none_or(|it| it == "AES256")))
+        Box::pin(content::is_same(self, version, other, self.pass.mode)).await
     }
 
     async fn copy_missing(&self, version: &ListedVersion, id: Option<&str>) -> MirrorResult<()> {
-        if self.job.options.is_dry && !version.is_marker && self.pass.mode == PassMode::Verify {
-            self.digest(&*self.job.source, &self.from, version).await?;
+        match self.ask(Harm::None).await {
+            Ok(permit) => self.copy(version, id, None, &permit).await?,
+            Err(refusal) => {
+                if self.pass.mode == PassMode::Verify && !version.is_marker {
+                    Box::pin(content::check_source(self, version)).await?;
+                }
+                self.keep(&refusal, "the target lacks it", version);
+            }
         }
-        if self.mends("the target lacks it", version, false) {
-            self.copy(version, id).await
-        } else {
-            Ok(())
-        }
+        Ok(())
     }
 
-    async fn copy(&self, version: &ListedVersion, id: Option<&str>) -> MirrorResult<()> {
-        Box::pin(VersionCopy { pair: self, version, id }.run()).await?;
+    /// Puts `version` in the place of `other`, if the planner permits it.
+    async fn replace(
+        &self,
+        version: &ListedVersion,
+        id: Option<&str>,
+        other: &ListedVersion,
+        mismatch: Mismatch,
+    ) -> MirrorResult<()> {
+        let counterpart = match id {
+            Some(NULL_ID) => Counterpart::DatedBySource,
+            Some(_) => Counterpart::SameId,
+            None if self.job.target_kind == StoreKind::Folder => Counterpart::DatedBySource,
+            None => Counterpart::DatedByUpload,
+        };
+        let replacement = Replacement {
+            mismatch,
+            counterpart,
+            source_date_ns: version.date_ns,
+            target_date_ns: other.date_ns,
+        };
+        let harm = replacement.harm();
+        let permit = match self.ask(harm).await {
+            Ok(permit) => permit,
+            Err(refusal) => {
+                self.keep(&refusal, &replacement.difference(), version);
+                return Ok(());
+            }
+        };
+        // A server never rewrites a version, so the old one must go first. Before that, the source must prove that it
+        // can deliver the new one. For a repair, the comparison has just done so.
+        let removes_first = id.is_some() && self.is_versioned;
+        if removes_first && harm != Harm::Repair && !version.is_marker {
+            Box::pin(content::check_source(self, version)).await?;
+        }
+        let tags = if harm == Harm::Repair { Some(self.stored_tags(other).await?) } else { None };
+        if !self.job.mandate().allows_losses() {
+            Box::pin(self.require_unchanged(other)).await?;
+        }
+        if removes_first {
+            self.job.writer.remove_version(&self.to, Some(&other.id), &permit).await?;
+        }
+        let name = self.to.name(id);
+        self.copy(version, id, tags.as_ref(), &permit).await.inspect_err(|_| {
+            if removes_first {
+                let cause = "its differing copy was removed, and a new copy then failed";
+                self.job.remark(Severity::Note, cause, &self.name(Some(version)));
+                self.job.progress.add_removed(&name);
+            }
+        })?;
+        match harm {
+            Harm::None => {}
+            Harm::Loss => self.job.progress.say(&format!("Overwrote {name}")),
+            Harm::Repair => {
+                self.job.progress.say(&format!("Repaired {name}"));
+                let cause = "its copy had wrong bytes, and was repaired from the source";
+                self.job.remark(Severity::Note, cause, &self.name(Some(version)));
+            }
+        }
+        Ok(())
+    }
+
+    /// The tags of a wrong copy. A repair keeps them, because applications may have changed them since.
+    async fn stored_tags(&self, other: &ListedVersion) -> MirrorResult<TagSet> {
+        // The listing may be hours old.
+        let unlisted = ListedVersion { details: None, ..other.clone() };
+        let details = self.describe(&*self.job.target_store, &self.to, &unlisted).await?;
+        details.tags.known().map(Option::unwrap_or_default).map_err(|cause| {
+            let message = format!("its bytes differ, but a repair would lose its tags: {cause}");
+            MirrorFault::new(FaultKind::Refused, message)
+        })
+    }
+
+    async fn copy(
+        &self,
+        version: &ListedVersion,
+        id: Option<&str>,
+        tags: Option<&TagSet>,
+        permit: &Permit,
+    ) -> MirrorResult<()> {
+        self.job
+            .writer
+            .write_version(VersionCopy { pair: self, version, id, tags }, permit)
+            .await?;
         self.note(Severity::Changed, "it was copied in the last pass", version);
         self.job.progress.add_copied(version.size);
         Ok(())
     }
 
-    /// Removes a version, or else the current object. It bypasses no lock.
-    async fn remove(&self, id: Option<&str>, version: &ListedVersion) -> MirrorResult<()> {
-        match (&self.job.target, id) {
-            (MirrorTarget::Folder(folder), _) => folder.remove(&self.to)?,
-            (MirrorTarget::Server(server), Some(id)) => {
-                drop(server.send(|| server.version(Method::DELETE, &self.to, id)).await?)
-            }
-            (MirrorTarget::Server(server), None) => {
-                drop(server.send(|| server.object(Method::DELETE, &self.to)).await?)
-            }
-        }
-        self.note(Severity::Changed, "it was removed in the last pass", version);
-        self.job.progress.add_removed();
-        Ok(())
-    }
-
+    /// The details from the listing, or else from the store.
     async fn details(
         &self,
         store: &dyn ObjectStore,
         at: &KeyAddress,
         version: &ListedVersion,
-        takes_listed: bool,
     ) -> MirrorResult<VersionDetails> {
-        let details = match version.details.as_deref().filter(|_| takes_listed) {
-            Some(listed) => listed.clone(),
-            None => retry(&*self.job.clock, || store.describe(at, version)).await?,
-        };
-        Ok(details.unexpired_at(self.job.now_ns()))
+        match version.details.as_deref() {
+            Some(listed) => Ok(listed.clone().unexpired_at(self.job.now_ns())),
+            None => self.describe(store, at, version).await,
+        }
     }
 
-    async fn both_details(
+    async fn describe(
         &self,
+        store: &dyn ObjectStore,
+        at: &KeyAddress,
         version: &ListedVersion,
-        other: &ListedVersion,
-        takes_listed: bool,
-    ) -> MirrorResult<(VersionDetails, VersionDetails)> {
-        let ours = self.details(&*self.job.source, &self.from, version, takes_listed).await?;
-        Ok((ours, self.details(&*self.job.target.store(), &self.to, other, takes_listed).await?))
+    ) -> MirrorResult<VersionDetails> {
+        let details = retry(&*self.job.clock, || store.describe(at, version)).await?;
+        Ok(details.unexpired_at(self.job.now_ns()))
     }
 
     /// Brings the tags and the lock over. Returns a difference that only a new copy can mend.
@@ -342,138 +379,67 @@ impl KeyPair<'_> {
         &self,
         version: &ListedVersion,
         other: &ListedVersion,
-    ) -> MirrorResult<Option<&'static str>> {
-        if ![self.job.source.kind(), self.job.target_kind].contains(&StoreKind::Folder) {
-            let (mut ours, mut theirs) = self.both_details(version, other, true).await?;
-            // Listings spell some headers otherwise than replies do.
-            if !ours.has_headers_of(&theirs) {
-                (ours, theirs) = Box::pin(self.both_details(version, other, false)).await?;
-                if !ours.has_headers_of(&theirs) {
-                    return Ok(Some("its metadata differs"));
-                }
-            }
-            if ours.tags != theirs.tags || !ours.has_lock_of(&theirs) {
-                Box::pin(self.update(version, other, &ours, &theirs)).await?;
+    ) -> MirrorResult<Option<Mismatch>> {
+        let MirrorJob { source, target_store: target, .. } = self.job;
+        if [source.kind(), self.job.target_kind].contains(&StoreKind::Folder) {
+            return Ok(None);
+        }
+        let mut wanted = self.details(&**source, &self.from, version).await?;
+        let mut stored = self.details(&**target, &self.to, other).await?;
+        // Listings spell some headers otherwise than replies do.
+        if !wanted.has_headers_of(&stored) {
+            wanted = self.describe(&**source, &self.from, version).await?;
+            stored = self.describe(&**target, &self.to, other).await?;
+            if !wanted.has_headers_of(&stored) {
+                return Ok(Some(Mismatch::Metadata));
             }
         }
-        if self.pass.mode == PassMode::Verify {
-            let target = self.job.target.store();
-            let both = (
-                self.digest(&*self.job.source, &self.from, version),
-                self.digest(&*target, &self.to, other),
-            );
-            let (ours, theirs) = Box::pin(futures::future::try_join(both.0, both.1)).await?;
-            return Ok((ours != theirs).then_some("its bytes differ"));
+        if wanted.has_reserved_tags {
+            self.note(Severity::Left, "its tags that begin with `aws:` are reserved", version);
+        }
+        for gap in detail_gaps(&wanted, &stored) {
+            match gap {
+                DetailGap::Amend(amendment, harm) => {
+                    Box::pin(self.amend(version, other, &amendment, harm)).await?;
+                }
+                DetailGap::RetainedLonger => {
+                    let cause = "the target retains it longer, and a mirror shortens no lock";
+                    self.note(Severity::Differs, cause, version);
+                }
+                DetailGap::Unknown(cause) => self.note(Severity::Left, &cause, version),
+            }
         }
         Ok(None)
     }
 
-    async fn update(
+    async fn amend(
         &self,
         version: &ListedVersion,
         other: &ListedVersion,
-        ours: &VersionDetails,
-        theirs: &VersionDetails,
+        amendment: &Amendment,
+        harm: Harm,
     ) -> MirrorResult<()> {
-        let MirrorTarget::Server(server) = &self.job.target else { return Ok(()) };
-        let mut documents = Vec::new();
-        if ours.tags != theirs.tags && self.mends("its tags differ", version, false) {
-            let tags = ours.tags.iter().map(|(key, value)| {
-                format!("<Tag><Key>{}</Key><Value>{}</Value></Tag>", escape(key), escape(value))
-            });
-            documents.push((
-                "tagging",
-                format!("<Tagging><TagSet>{}</TagSet></Tagging>", String::from_iter(tags)),
-            ));
-        }
-        if ours.has_hold != theirs.has_hold
-            && self.mends("its legal hold differs", version, theirs.has_hold)
-        {
-            documents.push((
-                "legal-hold",
-                format!(
-                    "<LegalHold><Status>{}</Status></LegalHold>",
-                    if ours.has_hold { "ON" } else { "OFF" }
-                ),
-            ));
-        }
-        match (&ours.retention, &theirs.retention) {
-            (ours, theirs) if ours == theirs => {}
-            (Some((mode, until)), theirs) if theirs.as_ref().is_none_or(|(_, it)| it <= until) => {
-                let fields = format!(
-                    "<Mode>{}</Mode><RetainUntilDate>{}</RetainUntilDate>",
-                    escape(mode),
-                    time_text(*until)
-                );
-                documents.extend(
-                    self.mends("its retention differs", version, false)
-                        .then(|| ("retention", format!("<Retention>{fields}</Retention>"))),
-                );
+        let permit = match self.ask(harm).await {
+            Ok(permit) => permit,
+            Err(refusal) => {
+                self.keep(&refusal, amendment.difference(), version);
+                return Ok(());
             }
-            _ => self.note(
-                Severity::Differs,
-                "the target retains it longer, and a mirror shortens no lock",
-                version,
-            ),
+        };
+        if !self.job.mandate().allows_losses() {
+            Box::pin(self.require_unchanged(other)).await?;
         }
-        for (name, document) in documents {
-            server
-                .send(|| {
-                    server
-                        .version(Method::PUT, &self.to, &other.id)
-                        .query(name, "")
-                        .checked_document(document.clone())
-                })
-                .await?;
-            self.note(
-                Severity::Changed,
-                "its tags or its lock were brought over in the last pass",
-                version,
-            );
+        match self.job.writer.amend_version(&self.to, &other.id, amendment, &permit).await {
+            Ok(()) => {
+                let cause = "its tags or its lock were brought over in the last pass";
+                self.note(Severity::Changed, cause, version);
+            }
+            Err(fault) if fault.kind == FaultKind::Unbuilt => {
+                let cause = format!("{}, because the target keeps none", amendment.difference());
+                self.note(Severity::Left, &cause, version);
+            }
+            Err(fault) => return Err(fault),
         }
         Ok(())
-    }
-
-    async fn digest(
-        &self,
-        store: &dyn ObjectStore,
-        at: &KeyAddress,
-        version: &ListedVersion,
-    ) -> MirrorResult<Vec<u8>> {
-        let read = || async {
-            let (mut bytes, mut sum) =
-                (store.read(at, version, None).await?.1, digest::Context::new(&SHA256));
-            while let Some(piece) = bytes.try_next().await? {
-                if let Some(limit) = &self.job.limit {
-                    limit.take(piece.len()).await;
-                }
-                sum.update(&piece);
-            }
-            Ok(sum.finish().as_ref().to_vec())
-        };
-        retry(&*self.job.clock, read).await.map_err(|mut fault| {
-            // The target's copy is not something that stays behind in the source.
-            if std::ptr::eq(at, &self.to) && fault.kind == FaultKind::Impossible {
-                fault.kind = FaultKind::Refused;
-            }
-            fault
-        })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::StoreKind::{Minio, S3, Undercroft};
-    use super::*;
-
-    #[test]
-    fn ids_stay_where_the_target_can_spell_them() {
-        let (own, uuid) =
-            ("0123456789abcdef0123456789abcdef", "01234567-89ab-cdef-0123-456789abcdef");
-        assert_eq!(id_in_target(uuid, Minio, Undercroft), uuid);
-        assert_eq!(id_in_target(own, Undercroft, Undercroft), own);
-        assert_eq!(id_in_target(own, Undercroft, Minio), uuid);
-        let derived = id_in_target("3HL4kqtJlcpXroDTDmJ+rmSpXd3dIbrHY", S3, Undercroft);
-        assert!(digits_of(&derived).is_some() && derived != id_in_target("other", S3, Undercroft));
     }
 }

@@ -1,17 +1,21 @@
 //! One pass over a bucket: joins both listings by key, and hands each key to a task.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use futures::stream::{BoxStream, StreamExt as _};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
-use crate::fault::{FaultKind, MirrorFault, MirrorResult, retry};
-use crate::key::{KeyPair, id_in_target};
+use crate::fault::{FaultKind, MirrorFault, MirrorResult};
+use crate::key::{KeyOutcome, KeyPair, KeyVersions};
+use crate::plan::survey::BucketSurvey;
+use crate::plan::{Harm, Refusal};
 use crate::report::{BucketTally, Findings, Severity};
 use crate::run::{BucketPair, MirrorJob};
-use crate::stores::{self, KeyAddress, ListedKey, ListedVersion, NULL_ID, StoreKind};
+use crate::stores::{KeyAddress, ListedEntry, ListedKey, ListedVersion, NULL_ID, UnknownKeys};
+use crate::sweep::{EXTRA, ExtraList};
 
 /// After this many calls in a row were given up, a side is down, and the pass ends.
 const SILENT_CALLS_MAX: u32 = 32;
@@ -27,38 +31,146 @@ pub(crate) enum PassMode {
 pub(crate) struct MirrorPass {
     pub(crate) mode: PassMode,
     pub(crate) findings: Mutex<Findings>,
+    pub(crate) extras: Mutex<ExtraList>,
+    doubt: Mutex<Option<String>>,
+    is_unhealthy: AtomicBool,
     silent_calls: AtomicU32,
 }
 
-/// A listing whose next key can be looked at. A bucket that does not exist is empty.
-struct KeyCursor {
-    keys: BoxStream<'static, MirrorResult<ListedKey>>,
-    prefix_len: usize,
-    next: Option<ListedKey>,
+/// The figures of a bucket whose listings have both ended.
+pub(crate) struct BucketCounts {
+    pub(crate) tally: BucketTally,
+    pub(crate) survey: BucketSurvey,
 }
 
-impl KeyCursor {
-    /// Returns the key that was next. Keys lose their prefix.
-    async fn advance(&mut self) -> MirrorResult<Option<ListedKey>> {
-        let mut next = self.keys.next().await.transpose()?;
-        next.iter_mut()
-            .for_each(|it| it.key = it.key.get(self.prefix_len..).unwrap_or_default().to_owned());
-        Ok(std::mem::replace(&mut self.next, next))
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Side {
+    Source,
+    Target,
+}
+
+/// A listing whose next key can be looked at. Keys lose their prefix.
+struct KeyCursor<'a> {
+    job: &'a MirrorJob,
+    pass: &'a MirrorPass,
+    pair: &'a BucketPair,
+    side: Side,
+    entries: BoxStream<'static, MirrorResult<ListedEntry>>,
+    next: Option<ListedKey>,
+    /// The target's unknown ranges that the join has not passed yet.
+    unknown: VecDeque<UnknownKeys>,
+}
+
+struct KeyTask {
+    key: String,
+    versions: KeyVersions,
+    /// Unset if a listing has left its order, so that the join may have missed the other side.
+    is_in_order: bool,
+    /// Set if the side has listed nothing at all. That spares the first copy a second look at each key.
+    is_target_empty: bool,
+    is_source_empty: bool,
+}
+
+impl<'a> KeyCursor<'a> {
+    async fn open(
+        job: &'a MirrorJob,
+        pass: &'a MirrorPass,
+        pair: &'a BucketPair,
+        side: Side,
+    ) -> MirrorResult<Self> {
+        let entries = match side {
+            Side::Source => job.source.clone().list(pair.from.clone()),
+            Side::Target => job.target_store.clone().list(pair.to.clone()),
+        };
+        let mut cursor =
+            Self { job, pass, pair, side, entries, next: None, unknown: VecDeque::new() };
+        match cursor.advance().await {
+            // A dry run creates no bucket.
+            Err(fault) if fault.is_gone() && side == Side::Target && job.options.is_dry => {
+                Ok(cursor)
+            }
+            first => first.map(|()| cursor),
+        }
+    }
+
+    async fn advance(&mut self) -> MirrorResult<()> {
+        let scope = if self.side == Side::Source { &self.pair.from } else { &self.pair.to };
+        let prefix_len = scope.key.len();
+        let relative = |key: &str| key.get(prefix_len..).unwrap_or_default().to_owned();
+        while let Some(entry) = self.entries.next().await {
+            match entry? {
+                ListedEntry::Key(ListedKey { key, versions }) => {
+                    self.next = Some(ListedKey { key: relative(&key), versions });
+                    break;
+                }
+                ListedEntry::Unknown(UnknownKeys { prefix, cause }) => {
+                    self.note_unknown(UnknownKeys { prefix: relative(&prefix), cause });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn note_unknown(&mut self, range: UnknownKeys) {
+        let name = self.pair.from.join(range.prefix.trim_end_matches('/')).name(None);
+        match self.side {
+            Side::Source => {
+                self.pass.note(range.cause.severity(), &range.cause.message, &name);
+                self.pass.doubt(self.job, &format!("the source cannot list all of {name}"));
+            }
+            Side::Target => {
+                self.pass.note(Severity::Differs, &in_target(&range.cause), &name);
+                self.unknown.push_back(range);
+            }
+        }
+    }
+
+    /// The versions of `key`, if it is the next one.
+    async fn take(&mut self, key: &str) -> MirrorResult<Vec<ListedVersion>> {
+        let Some(listed) = self.next.take_if(|it| it.key == key) else { return Ok(Vec::new()) };
+        self.advance().await?;
+        Ok(listed.versions)
+    }
+
+    /// The reason why the target cannot list `key`.
+    fn hides(&mut self, key: &str) -> Option<&MirrorFault> {
+        let is_passed = |it: &UnknownKeys| it.prefix.as_str() < key && !key.starts_with(&it.prefix);
+        while self.unknown.front().is_some_and(is_passed) {
+            self.unknown.pop_front();
+        }
+        self.unknown.front().filter(|it| key.starts_with(&it.prefix)).map(|it| &it.cause)
     }
 }
 
-/// Both sides' versions of one key.
-struct KeyTask {
-    key: String,
-    from: Vec<ListedVersion>,
-    to: Vec<ListedVersion>,
-    /// Unset if a listing has left its order, so that the join may have missed the other side.
-    is_in_order: bool,
+fn in_target(cause: &MirrorFault) -> String {
+    format!("in the target, {cause}")
+}
+
+/// Waits until at most `running` tasks are left. Returns the sum of the others' results.
+async fn drain(tasks: &mut JoinSet<u64>, running: usize) -> u64 {
+    let mut sum = 0;
+    while tasks.len() > running
+        && let Some(ended) = tasks.join_next().await
+    {
+        sum += ended.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()));
+    }
+    sum
 }
 
 impl MirrorPass {
     pub(crate) fn new(mode: PassMode) -> Self {
-        Self { mode, findings: Mutex::default(), silent_calls: AtomicU32::new(0) }
+        Self {
+            mode,
+            findings: Mutex::default(),
+            extras: Mutex::default(),
+            doubt: Mutex::default(),
+            is_unhealthy: AtomicBool::new(false),
+            silent_calls: AtomicU32::new(0),
+        }
+    }
+
+    pub(crate) fn note(&self, severity: Severity, cause: &str, name: &str) {
+        self.findings.lock().add(severity, cause, name);
     }
 
     pub(crate) fn note_answer(&self) {
@@ -66,10 +178,48 @@ impl MirrorPass {
     }
 
     pub(crate) fn note_fault(&self, fault: &MirrorFault, name: &str) {
+        if fault.is_gone() {
+            // The next pass sees what has become of it.
+            return self.note(Severity::Changed, "it changed during the copy", name);
+        }
         if fault.kind == FaultKind::Passing {
             self.silent_calls.fetch_add(1, Ordering::Relaxed);
         }
-        self.findings.lock().add(fault.severity(), &fault.message, name);
+        self.note(fault.severity(), &fault.message, name);
+    }
+
+    pub(crate) fn note_refusal(&self, refusal: &Refusal, difference: &str, name: &str) {
+        let needs_pass = matches!(refusal, Refusal::Postponed | Refusal::SourceHasIt);
+        let severity = if needs_pass { Severity::Changed } else { Severity::Differs };
+        self.note(severity, &refusal.explain(difference), name);
+    }
+
+    pub(crate) fn is_silent(&self) -> bool {
+        self.silent_calls.load(Ordering::Relaxed) >= SILENT_CALLS_MAX
+    }
+
+    /// Records a sign that the source may hold more than it shows. The target loses nothing more in this pass.
+    pub(crate) fn doubt(&self, job: &MirrorJob, reason: &str) {
+        job.withhold_losses(self.doubt.lock().get_or_insert_with(|| reason.to_owned()));
+    }
+
+    pub(crate) fn first_doubt(&self) -> Option<String> {
+        self.doubt.lock().clone()
+    }
+
+    pub(crate) fn is_source_healthy(&self) -> bool {
+        !self.is_unhealthy.load(Ordering::Relaxed)
+    }
+
+    /// One failure counts for the whole pass: a source that has recovered may have skipped keys in the meantime.
+    pub(crate) async fn check_health(&self, job: &MirrorJob) {
+        if self.is_source_healthy()
+            && let Err(fault) = job.source.health().await
+        {
+            self.doubt(job, "the source is incomplete or unhealthy");
+            self.findings.lock().add_once(Severity::Failed, &fault.message);
+            self.is_unhealthy.store(true, Ordering::Relaxed);
+        }
     }
 
     /// Fails when a side cannot be listed, or has stopped.
@@ -77,128 +227,160 @@ impl MirrorPass {
         self: &Arc<Self>,
         job: &Arc<MirrorJob>,
         pair: &BucketPair,
-        tally: &mut BucketTally,
-    ) -> MirrorResult<()> {
+    ) -> MirrorResult<BucketCounts> {
         let mut tasks = JoinSet::new();
-        let outcome = self.spawn_keys(job, pair, &mut tasks, tally).await;
-        if outcome.is_ok() {
-            tasks.join_all().await;
-        }
-        outcome
+        let counts = self.spawn_keys(job, pair, &mut tasks).await;
+        // Also after a failure, because a task may be in the middle of a replacement.
+        let extras = drain(&mut tasks, 0).await;
+        let mut counts = counts?;
+        counts.survey.extras += extras;
+        Ok(counts)
     }
 
     async fn spawn_keys(
         self: &Arc<Self>,
         job: &Arc<MirrorJob>,
         pair: &BucketPair,
-        tasks: &mut JoinSet<()>,
-        tally: &mut BucketTally,
-    ) -> MirrorResult<()> {
-        let cursor = |store: Arc<dyn stores::ObjectStore>, at: &KeyAddress| KeyCursor {
-            keys: store.list(at.clone()),
-            prefix_len: at.key.len(),
-            next: None,
-        };
-        let (mut from, mut to) =
-            (cursor(job.source.clone(), &pair.from), cursor(job.target.store(), &pair.to));
-        from.advance().await?;
-        match to.advance().await {
-            Err(fault) if fault.is_gone() && job.options.is_dry => {}
-            first => drop(first?),
+        tasks: &mut JoinSet<u64>,
+    ) -> MirrorResult<BucketCounts> {
+        let mut from = KeyCursor::open(job, self, pair, Side::Source).await?;
+        let mut to = KeyCursor::open(job, self, pair, Side::Target).await?;
+        let is_source_empty = from.next.is_none();
+        let is_target_empty = to.next.is_none() && to.unknown.is_empty();
+        let mut tally = BucketTally { name: pair.name(), ..BucketTally::default() };
+        let mut survey = BucketSurvey { name: pair.name(), ..BucketSurvey::default() };
+        let shared_pair = Arc::new(pair.clone());
+        let mut highest = None::<String>;
+        let mut previous = String::new();
+        while let Some(key) = from.next.iter().chain(&to.next).map(|it| &it.key).min().cloned() {
+            let versions = KeyVersions { from: from.take(&key).await?, to: to.take(&key).await? };
+            tally.add(&versions.from, &versions.to);
+            let is_folder = key.is_empty() || key.ends_with('/');
+            survey.source_keys +=
+                u64::from(versions.from.iter().any(|it| !is_folder || it.size > 0));
+            let removable = if job.keeps_versions() { usize::MAX } else { 1 };
+            survey.target_versions += versions.to.len().min(removable) as u64;
+            if let Some(cause) = to.hides(&key) {
+                self.note(cause.severity(), &in_target(cause), &pair.from.join(&key).name(None));
+                continue;
+            }
+            let is_in_order = highest.as_ref().is_none_or(|it| *it < key);
+            if is_in_order {
+                highest = Some(key.clone());
+            }
+            // After a step back a key may come again, and must not meet its first task.
+            let running = if previous < key { job.options.parallel - 1 } else { 0 };
+            previous.clone_from(&key);
+            survey.extras += drain(tasks, running).await;
+            if self.is_silent() {
+                let message = "a side has stopped answering, so the pass was given up";
+                return Err(MirrorFault::new(FaultKind::Passing, message));
+            }
+            let task = KeyTask { key, versions, is_in_order, is_target_empty, is_source_empty };
+            tasks.spawn(self.clone().key(job.clone(), shared_pair.clone(), task));
         }
-        let (mut highest, pair) = (None::<String>, Arc::new(pair.clone()));
-        while let Some(key) =
-            [&from.next, &to.next].into_iter().flatten().map(|it| it.key.clone()).min()
-        {
-            let mut task = KeyTask {
-                is_in_order: highest.as_ref().is_none_or(|it| *it < key),
-                key,
-                from: Vec::new(),
-                to: Vec::new(),
-            };
-            for (cursor, versions) in [(&mut from, &mut task.from), (&mut to, &mut task.to)] {
-                if cursor.next.as_ref().is_some_and(|it| it.key == task.key) {
-                    *versions = cursor.advance().await?.map(|it| it.versions).unwrap_or_default();
-                }
-            }
-            if task.is_in_order {
-                highest = Some(task.key.clone());
-                tally.add(&task.from, &task.to);
-            }
-            // A key that comes again waits for its first task.
-            while tasks.len() >= if task.is_in_order { job.options.parallel } else { 1 } {
-                tasks
-                    .join_next()
-                    .await
-                    .transpose()
-                    .unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()));
-            }
-            if self.silent_calls.load(Ordering::Relaxed) >= SILENT_CALLS_MAX {
-                return Err(MirrorFault::new(
-                    FaultKind::Passing,
-                    "a side has stopped answering, so the pass was given up",
-                ));
-            }
-            let (pass, job, pair) = (self.clone(), job.clone(), pair.clone());
-            tasks.spawn(async move { pass.key(&job, &pair, task).await });
-        }
-        Ok(())
+        Ok(BucketCounts { tally, survey })
     }
 
-    async fn key(&self, job: &MirrorJob, buckets: &BucketPair, mut task: KeyTask) {
-        let (from, to) = (buckets.from.join(&task.key), buckets.to.join(&task.key));
-        let pair = KeyPair { job, pass: self, from, to, is_versioned: buckets.is_versioned };
-        let (count, bytes) = (task.from.len() as u64, task.from.iter().map(|it| it.size).sum());
+    /// Returns the number of versions that only the target has.
+    async fn key(
+        self: Arc<Self>,
+        job: Arc<MirrorJob>,
+        buckets: Arc<BucketPair>,
+        task: KeyTask,
+    ) -> u64 {
+        let pair = KeyPair {
+            job: &job,
+            pass: &self,
+            from: buckets.from.join(&task.key),
+            to: buckets.to.join(&task.key),
+            is_versioned: buckets.is_versioned,
+        };
+        let count = task.versions.from.len() as u64;
+        let bytes = task.versions.from.iter().map(|it| it.size).sum();
+        let mut extras = 0;
         // The folder marker of a prefix has no key outside it.
         if !pair.from.key.is_empty() && !pair.to.key.is_empty() {
-            match Box::pin(self.look_again(&pair, &mut task)).await {
-                Ok(true) => pair.reconcile(task.from, task.to).await,
-                Ok(false) => {
-                    let cause = "MinIO has it but does not list it, so it was not compared";
-                    self.findings.lock().add(Severity::Note, cause, &pair.name(None));
-                }
+            match Box::pin(self.compare(&pair, task)).await {
+                Ok(count) => extras = count,
                 Err(fault) => self.note_fault(&fault, &pair.name(None)),
             }
         }
         job.progress.add_compared(count, bytes);
+        extras
     }
 
-    /// Lists one key again before the target loses anything, because a listing is no snapshot. Returns whether both
-    /// sides list the key: MinIO hides `a/b` while the object `a` exists.
-    async fn look_again(&self, pair: &KeyPair<'_>, task: &mut KeyTask) -> MirrorResult<bool> {
-        let (job, is_server) =
-            (pair.job, |kind| !matches!(kind, StoreKind::Drives | StoreKind::Folder));
-        if is_server(job.source.kind())
-            && (!task.is_in_order || pair.has_extras(&task.from, &task.to))
-        {
-            task.from = stores::versions_of(job.source.clone(), &pair.from).await?;
+    async fn compare(&self, pair: &KeyPair<'_>, mut task: KeyTask) -> MirrorResult<u64> {
+        if let Some(cause) = task.versions.to.iter().find_map(|it| it.unreadable.as_deref()) {
+            self.note(Severity::Differs, &in_target(cause), &pair.name(None));
+            return Ok(0);
         }
-        if is_server(job.target_kind) && !task.is_in_order {
-            task.to = stores::versions_of(job.target.store(), &pair.to).await?;
+        // A key that comes once from each listing counts its extras only with the target's.
+        let is_repeated = !task.is_in_order && task.versions.to.is_empty();
+        Box::pin(self.look_again(pair, &mut task)).await?;
+        let extras = if is_repeated { Vec::new() } else { pair.extras(&task.versions) };
+        let outcome = Box::pin(pair.reconcile(task.versions)).await;
+        if extras.is_empty() {
+            return Ok(0);
         }
-        let (store, at, others) = match (task.from.is_empty(), task.to.is_empty()) {
-            (true, false) => (job.source.clone(), &pair.from, &task.to),
-            (false, true) if job.has_copied() => (job.target.store(), &pair.to, &task.from),
-            _ => return Ok(true),
+        let count = extras.len() as u64;
+        let mandate = pair.job.mandate();
+        let refusal = match (self.first_doubt(), mandate.judge(Harm::Loss)) {
+            (Some(doubt), _) => Refusal::Withheld(doubt),
+            _ if outcome == KeyOutcome::Incomplete => {
+                Refusal::Withheld("another version of its key was not copied".to_owned())
+            }
+            // Advice to add `--delete` would be fatal with swapped arguments.
+            (_, Err(Refusal::NeedsDelete)) if task.is_source_empty => Refusal::OnlyComparing,
+            (_, Err(refusal)) if !mandate.seeks_losses() => refusal,
+            _ => {
+                let pushed = self.extras.lock().push(pair, extras);
+                pushed.inspect_err(|fault| self.doubt(pair.job, &fault.message))?;
+                return Ok(count);
+            }
         };
-        let may_hide = store.kind() == StoreKind::Minio && at.key.contains('/');
-        let Some(other) = others.iter().find(|it| may_hide && !it.is_marker) else {
-            return Ok(true);
-        };
-        let id = if job.keeps_versions() {
-            id_in_target(&other.id, StoreKind::S3, StoreKind::Minio)
-        } else {
-            NULL_ID.to_owned()
-        };
-        let version = ListedVersion { id, ..other.clone() };
-        match retry(&*job.clock, || store.describe(at, &version)).await {
-            Err(fault) if fault.is_gone() => Ok(true),
-            found => found.map(|_| false),
+        for id in &extras {
+            self.note_refusal(&refusal, EXTRA, &pair.from.name(id.as_deref()));
         }
+        Ok(count)
+    }
+
+    async fn look_again(&self, pair: &KeyPair<'_>, task: &mut KeyTask) -> MirrorResult<()> {
+        let doubt_source = |fault: &MirrorFault| {
+            if fault.kind != FaultKind::Impossible {
+                let reason =
+                    format!("the source does not confirm its listing of {}", pair.name(None));
+                self.doubt(pair.job, &reason);
+            }
+        };
+        if !task.is_in_order {
+            pair.relist_source(&mut task.versions).await.inspect_err(doubt_source)?;
+            if !task.is_target_empty {
+                pair.relist_target(&mut task.versions).await?;
+            }
+        }
+        let is_readable = task.versions.from.iter().all(|it| it.unreadable.is_none());
+        if is_readable && !task.is_source_empty && self.first_doubt().is_none() {
+            pair.confirm_extras(&mut task.versions).await.inspect_err(doubt_source)?;
+        }
+        if !task.is_target_empty {
+            pair.confirm_missing(&mut task.versions).await?;
+        }
+        Ok(())
     }
 }
 
 impl KeyAddress {
+    /// Such as `photos/a.jpg (version …)`.
+    pub(crate) fn name(&self, id: Option<&str>) -> String {
+        let Self { bucket, key } = self;
+        let slash = if bucket.is_empty() { "" } else { "/" };
+        match id {
+            None | Some("" | NULL_ID) => format!("{bucket}{slash}{key}"),
+            Some(id) => format!("{bucket}{slash}{key} (version {id})"),
+        }
+    }
+
     fn join(&self, rest: &str) -> Self {
         Self { bucket: self.bucket.clone(), key: [&self.key, rest].concat() }
     }

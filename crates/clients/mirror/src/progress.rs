@@ -32,6 +32,8 @@ struct ProgressState {
     /// The bytes that were sent for keys which are not done yet.
     under_way: u64,
     sent: u64,
+    /// Set from a question until the next pass, so that the bar does not erase what the operator types.
+    is_paused: bool,
     totals: RunTotals,
 }
 
@@ -51,6 +53,7 @@ impl MirrorProgress {
     pub(crate) fn begin_pass(&self, mode: PassMode) -> bool {
         let mut state = self.state.lock();
         state.totals.passes += 1;
+        state.is_paused = false;
         let verb = if mode == PassMode::Verify { "verifying" } else { "pass" };
         (state.stage, state.done, state.under_way) =
             (format!("{verb} {}", state.totals.passes), (0, 0), 0);
@@ -89,12 +92,9 @@ impl MirrorProgress {
             (totals.copied_versions + 1, totals.copied_bytes + bytes);
     }
 
-    pub(crate) fn add_removed(&self) {
+    pub(crate) fn add_removed(&self, name: &str) {
         self.state.lock().totals.removed_versions += 1;
-    }
-
-    pub(crate) fn passes(&self) -> u64 {
-        self.state.lock().totals.passes
+        self.say(&format!("Removed {name}"));
     }
 
     pub(crate) fn changes(&self) -> u64 {
@@ -113,6 +113,11 @@ impl MirrorProgress {
         self.bar.suspend(|| eprintln!("{}", crate::report::printable(line)));
     }
 
+    pub(crate) fn prompt(&self, question: &str) {
+        self.state.lock().is_paused = true;
+        self.say(question);
+    }
+
     pub(crate) fn clear(&self) {
         self.bar.finish_and_clear();
     }
@@ -124,6 +129,9 @@ impl MirrorProgress {
             self.clock.sleep(interval).await;
             let (state, seconds) =
                 (self.state.lock(), (self.clock.monotonic() - self.started).as_secs().max(1));
+            if state.is_paused {
+                continue;
+            }
             let of = state.total.map(|(versions, _)| format!(" of {versions}")).unwrap_or_default();
             let (sent, copied) = (ByteSize(state.sent), state.totals.copied_versions);
             let counts = format!("{}{of} versions compared; {copied} copied, {sent}", state.done.0);

@@ -136,11 +136,18 @@ impl Findings {
     }
 
     pub(crate) fn has(&self, kind: Severity) -> bool {
-        self.first(kind).is_some()
+        self.groups.values().any(|it| it.kind == kind)
     }
 
-    pub(crate) fn first(&self, kind: Severity) -> Option<&str> {
-        self.groups.values().find(|it| it.kind == kind).map(|it| it.cause.as_str())
+    /// One cause of this kind, with an example.
+    pub(crate) fn first(&self, kind: Severity) -> Option<String> {
+        let FindingGroup { cause, count, names, .. } =
+            self.groups.values().find(|it| it.kind == kind)?;
+        Some(match names.iter().min() {
+            None => cause.clone(),
+            Some(name) if *count == 1 => format!("{cause} ({name})"),
+            Some(name) => format!("{cause} ({name} and {} more)", count - 1),
+        })
     }
 }
 
@@ -153,7 +160,13 @@ impl MirrorReport {
         (is_dry_run, has_compared_bytes): (bool, bool),
     ) -> Self {
         let mut findings = Vec::from_iter(findings.groups.into_values());
-        findings.iter_mut().for_each(|it| it.names.sort());
+        for group in &mut findings {
+            // A watch repeats its remarks, and a listing that is out of order repeats keys.
+            let named = group.names.len();
+            group.names.sort();
+            group.names.dedup();
+            group.count -= (named - group.names.len()) as u64;
+        }
         let exit_code = match findings.first().map(|it| it.kind) {
             None | Some(Severity::Note) => 0,
             Some(Severity::Left) => 3,

@@ -1,11 +1,9 @@
 //! A whole run: which buckets, how many passes, and what follows them.
 
-use std::collections::BTreeSet;
-use std::pin::pin;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt as _;
 use futures::stream::StreamExt as _;
 use outbound::OutboundClient;
 use parking_lot::Mutex;
@@ -14,26 +12,46 @@ use s3_client::pace::BandwidthLimit;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
+use crate::content::ProvenCopies;
 use crate::fault::{FaultKind, MirrorFault, MirrorResult, retry};
 use crate::identities::carry_identities;
-use crate::pass::{MirrorPass, PassMode};
+use crate::pass::{BucketCounts, MirrorPass, PassMode};
+use crate::plan::survey::Clearance;
+use crate::plan::{Mandate, overlaps};
 use crate::progress::MirrorProgress;
 use crate::report::{BucketTally, Findings, MirrorReport, Severity};
-use crate::settings::BucketSettings;
-use crate::stores::{KeyAddress, MirrorPlace, MirrorTarget, ObjectStore, StoreKind};
+use crate::settings::{BucketSettings, PendingSettings};
+use crate::stores::location::locate;
+use crate::stores::{KeyAddress, ListedEntry, MirrorPlace, MirrorTarget, ObjectStore, StoreKind};
+use crate::sweep::Sweep;
+use crate::terminal::Terminal;
+use crate::watch::follow;
+use crate::writer::TargetWriter;
 
 /// A source that still changes after this many passes is in use, and the report says so.
 const PASSES_MAX: u32 = 4;
 const STREAMS_MAX: usize = 8;
 const TROUBLE_INTERVAL: Duration = Duration::from_secs(5);
+const EMPTY_DIRECTORY: &str =
+    "the directory is empty: is it mounted? --allow-empty-source accepts it";
+/// The code of the fault that ends even a watch.
+pub(crate) const OVERLAP: &str = "PlacesOverlap";
 
 /// The operator's choices.
 #[derive(Clone, Debug)]
 pub struct MirrorOptions {
     /// Changes nothing, and only compares.
     pub is_dry: bool,
+    /// With `is_dry` and `verifies`, one exception: it replaces copies that have wrong bytes.
+    pub repairs: bool,
     /// Removes and overwrites what only the target has, or has newer.
     pub deletes: bool,
+    /// Accepts a source without objects, even if that empties the target.
+    pub allows_empty_source: bool,
+    /// The most versions that a run, or one pass of a watch, may remove.
+    pub max_removals: Option<u64>,
+    /// Asks on the terminal before it removes a large share of a bucket.
+    pub asks: bool,
     /// Compares the bytes too.
     pub verifies: bool,
     /// Carries MinIO's identities over.
@@ -51,15 +69,24 @@ pub(crate) struct MirrorJob {
     pub(crate) options: MirrorOptions,
     pub(crate) source: Arc<dyn ObjectStore>,
     pub(crate) target: MirrorTarget,
+    /// The reading side of `target`.
+    pub(crate) target_store: Arc<dyn ObjectStore>,
+    pub(crate) writer: Arc<dyn TargetWriter>,
     pub(crate) target_kind: StoreKind,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) limit: Option<Arc<BandwidthLimit>>,
     pub(crate) streams: Semaphore,
     pub(crate) progress: Arc<MirrorProgress>,
-    /// The storage classes that the target has refused.
-    pub(crate) missing_classes: Mutex<BTreeSet<String>>,
+    pub(crate) proven: ProvenCopies,
+    pub(crate) pending_settings: PendingSettings,
+    pub(crate) terminal: Terminal,
+    /// The rest of [`MirrorOptions::max_removals`].
+    pub(crate) removals_left: Mutex<Option<u64>>,
     /// The findings that only the copy shows, and no later pass.
-    remarks: Mutex<Findings>,
+    pub(crate) remarks: Mutex<Findings>,
+    mandate: Mutex<Mandate>,
+    /// The names of the buckets whose two sides are known not to overlap.
+    apart: Mutex<BTreeSet<String>>,
     scopes: [Option<KeyAddress>; 2],
 }
 
@@ -88,61 +115,95 @@ impl BucketPair {
 
 /// The result of one pass over all buckets.
 #[derive(Default)]
-struct PassOutcome {
-    findings: Findings,
-    /// Each bucket, and whether all its objects are there.
-    buckets: Vec<(BucketPair, BucketTally, bool)>,
-    identities: std::collections::BTreeMap<&'static str, usize>,
+pub(crate) struct PassOutcome {
+    pub(crate) findings: Findings,
+    buckets: Vec<BucketOutcome>,
+    identities: BTreeMap<&'static str, usize>,
+}
+
+struct BucketOutcome {
+    pair: BucketPair,
+    tally: BucketTally,
+    /// Whether all its objects are in the target.
+    is_complete: bool,
 }
 
 /// Copies and compares. With [`MirrorOptions::watch`], the last passes begin when `ended` resolves.
 ///
 /// # Errors
-/// When a side cannot be opened, or the source's buckets cannot be listed. All other failures are in the report.
+/// When a side cannot be opened, the sides overlap, or the source's buckets cannot be listed. All other
+/// failures are in the report.
 pub async fn run(
     [from, to]: [MirrorPlace; 2],
     options: MirrorOptions,
     (client, clock): (OutboundClient, Arc<dyn Clock>),
     ended: impl Future<Output = ()>,
 ) -> Result<MirrorReport, MirrorFault> {
-    let (scopes, mut remarks) = ([from.scope(), to.scope()], Findings::default());
+    let scopes = [from.scope(), to.scope()];
+    let mut remarks = Findings::default();
     let [reader, writer] = [(); 2].map(|()| client.for_service(client.guard().clone()));
     let source = Box::pin(from.open_source(&reader, &clock, &mut remarks)).await?;
-    if options.deletes && source.kind() == StoreKind::Folder && source.buckets().await?.is_empty() {
-        let message = "the directory is empty, so --delete would empty the target. Nothing was changed: is it mounted?";
+    if options.deletes
+        && !options.allows_empty_source
+        && source.kind() == StoreKind::Folder
+        && source.buckets().await?.is_empty()
+    {
+        let message = format!("{EMPTY_DIRECTORY}. Nothing was changed");
         return Err(MirrorFault::new(FaultKind::Refused, message));
     }
     let target = Box::pin(to.open_target(&writer, &clock)).await?;
-    let job = Arc::new(MirrorJob {
-        target_kind: target.store().kind(),
-        limit: options.bandwidth.map(|rate| Arc::new(BandwidthLimit::new(rate, clock.clone()))),
-        streams: Semaphore::new(STREAMS_MAX.min(options.parallel)),
-        progress: Arc::new(MirrorProgress::new(clock.clone())),
-        missing_classes: Mutex::default(),
-        remarks: Mutex::new(remarks),
-        options,
-        source,
-        target,
-        clock,
-        scopes,
-    });
+    let job = Arc::new(MirrorJob::new(source, target, scopes, options, clock));
+    job.remarks.lock().append(remarks);
     let mut display = JoinSet::new();
     display.spawn(job.progress.clone().show());
     display.spawn(job.clone().tell_troubles());
-    if let Some(pause) = job.options.watch {
-        let mut ended = pin!(ended);
-        tokio::select! {
-            () = Box::pin(job.follow(pause)) => {}
-            () = &mut ended => job.progress.say("Finishing: the last passes, and the settings."),
-        }
-    }
-    let report = Box::pin(job.converge()).await;
+    let report = Box::pin(job.follow_and_converge(ended)).await;
     display.shutdown().await;
     job.progress.clear();
     report
 }
 
+impl MirrorOptions {
+    fn first_mandate(&self) -> Mandate {
+        match self {
+            Self { repairs: true, .. } => Mandate::Repair,
+            Self { is_dry: true, .. } => Mandate::Compare,
+            Self { deletes: true, .. } => Mandate::Unsurveyed,
+            _ => Mandate::Add,
+        }
+    }
+}
+
 impl MirrorJob {
+    pub(crate) fn new(
+        source: Arc<dyn ObjectStore>,
+        target: MirrorTarget,
+        scopes: [Option<KeyAddress>; 2],
+        options: MirrorOptions,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
+        Self {
+            target_store: target.store(),
+            writer: Arc::new(target.clone()),
+            target_kind: target.store().kind(),
+            limit: options.bandwidth.map(|rate| Arc::new(BandwidthLimit::new(rate, clock.clone()))),
+            streams: Semaphore::new(STREAMS_MAX.min(options.parallel)),
+            progress: Arc::new(MirrorProgress::new(clock.clone())),
+            proven: ProvenCopies::default(),
+            pending_settings: PendingSettings::default(),
+            terminal: Terminal::default(),
+            removals_left: Mutex::new(options.max_removals),
+            remarks: Mutex::default(),
+            mandate: Mutex::new(options.first_mandate()),
+            apart: Mutex::default(),
+            options,
+            source,
+            target,
+            clock,
+            scopes,
+        }
+    }
+
     pub(crate) fn now_ns(&self) -> i128 {
         i128::from(self.clock.now().0) * 1_000_000
     }
@@ -152,74 +213,74 @@ impl MirrorJob {
         self.target_kind.takes_versions() && self.source.kind() != StoreKind::Folder
     }
 
-    /// Whether an earlier pass of this run has ended.
-    pub(crate) fn has_copied(&self) -> bool {
-        self.progress.passes() > 1 || self.options.is_dry
+    /// The changes that the planner allows at present.
+    pub(crate) fn mandate(&self) -> Mandate {
+        self.mandate.lock().clone()
+    }
+
+    pub(crate) fn withhold_losses(&self, reason: &str) {
+        self.mandate.lock().withhold(reason);
+    }
+
+    pub(crate) fn grant_losses(&self, clearance: Clearance) {
+        self.mandate.lock().grant(clearance);
     }
 
     pub(crate) fn remark(&self, severity: Severity, cause: &str, name: &str) {
         self.remarks.lock().add(severity, cause, name);
     }
 
-    async fn follow(self: &Arc<Self>, pause: Duration) {
-        let mut last = String::new();
-        loop {
-            let before = self.progress.changes();
-            let line = match self.pass(PassMode::Listings).await {
-                Ok(PassOutcome { findings, .. }) => match (findings.first(Severity::Failed), self.progress.changes() - before) {
-                    (Some(failure), _) => format!("A pass has failed, and is repeated: {failure}"),
-                    (None, 0) => "The target is up to date. Stop the source's writers, then end this with Ctrl-C.".to_owned(),
-                    (None, _) => String::new(),
-                },
-                Err(fault) => format!("A pass has failed, and is repeated: {fault}"),
-            };
-            if line != last && !line.is_empty() {
-                self.progress.say(&line);
+    async fn follow_and_converge(
+        self: &Arc<Self>,
+        ended: impl Future<Output = ()>,
+    ) -> MirrorResult<MirrorReport> {
+        if let Some(pause) = self.options.watch {
+            tokio::select! {
+                fault = Box::pin(follow(self, pause)) => return Err(fault),
+                () = ended => self.progress.say("Finishing: the last passes, and the settings."),
             }
-            last = line;
-            self.clock.sleep(pause).await;
         }
+        Box::pin(self.converge()).await
     }
 
-    async fn converge(self: &Arc<Self>) -> MirrorResult<MirrorReport> {
+    /// Repeats passes until one changes nothing. Only such a pass can show that the sides are equal.
+    pub(crate) async fn converge(self: &Arc<Self>) -> MirrorResult<MirrorReport> {
         let MirrorOptions { is_dry, verifies, .. } = self.options;
-        let (mut mode, mut left) =
-            (if is_dry && verifies { PassMode::Verify } else { PassMode::Listings }, PASSES_MAX);
+        let only_compares = self.mandate() == Mandate::Compare;
+        let first_mode = if is_dry && verifies { PassMode::Verify } else { PassMode::Listings };
+        let mut mode = first_mode;
+        let mut left = PASSES_MAX;
         let PassOutcome { mut findings, buckets, identities } = loop {
-            let outcome = self.pass(mode).await?;
-            let (has_changed, has_stopped) =
-                (outcome.findings.has(Severity::Changed), outcome.findings.has_stopped);
+            let outcome = Box::pin(self.pass(mode)).await?;
+            let has_changed = outcome.findings.has(Severity::Changed);
+            let is_settled = !has_changed && (mode == PassMode::Verify || !verifies);
             left -= u32::from(has_changed);
-            if is_dry
-                || has_stopped
-                || left == 0
-                || (!has_changed && (mode == PassMode::Verify || !verifies))
-            {
+            if only_compares || outcome.findings.has_stopped || left == 0 || is_settled {
                 break outcome;
             }
-            mode = if has_changed { PassMode::Listings } else { PassMode::Verify };
+            mode = if has_changed { first_mode } else { PassMode::Verify };
         };
         self.progress.begin_settings();
-        for (pair, _, is_complete) in &buckets {
+        for BucketOutcome { pair, is_complete, .. } in &buckets {
             if findings.has_stopped {
                 break;
             }
-            let finished = BucketSettings { job: self, pair, findings: &mut findings }
-                .finish(*is_complete)
-                .await;
-            finished.err().into_iter().for_each(|fault| findings.stop(&fault, &pair.name()));
+            let mut settings = BucketSettings { job: self, pair, findings: &mut findings };
+            let finished = Box::pin(settings.finish(*is_complete)).await;
+            finished.unwrap_or_else(|fault| findings.stop(&fault, &pair.name()));
         }
         if self.source.kind() == StoreKind::Minio {
-            findings.add_once(Severity::Note, "MinIO lists no key such as a/b while an object a exists: only a copy from its drives finds those");
+            let cause = "MinIO lists no key a/b while it has a version of a. To find such keys, \
+                         stop it, and compare its drives with --dry-run";
+            findings.add_once(Severity::Note, cause);
         }
         findings.append(std::mem::take(&mut *self.remarks.lock()));
-        let buckets = buckets.into_iter().map(|(_, tally, _)| tally).collect();
         Ok(MirrorReport::new(
-            buckets,
+            buckets.into_iter().map(|it| it.tally).collect(),
             identities,
             findings,
             self.progress.totals(),
-            (is_dry, mode == PassMode::Verify),
+            (only_compares, mode == PassMode::Verify),
         ))
     }
 
@@ -259,57 +320,128 @@ impl MirrorJob {
         Ok(vec![BucketPair { from, to, is_versioned: false }])
     }
 
-    async fn pass(self: &Arc<Self>, mode: PassMode) -> MirrorResult<PassOutcome> {
-        let (pairs, pass, mut outcome) =
-            (self.pairs().await?, Arc::new(MirrorPass::new(mode)), PassOutcome::default());
+    pub(crate) async fn pass(self: &Arc<Self>, mode: PassMode) -> MirrorResult<PassOutcome> {
+        let pass = Arc::new(MirrorPass::new(mode));
+        // Checks of the health enclose each listing, that of the buckets too.
+        pass.check_health(self).await;
+        let pairs = self.pairs().await?;
+        let names = BTreeSet::from_iter(pairs.iter().map(BucketPair::name));
+        self.apart.lock().retain(|name| names.contains(name));
         let mut counting = JoinSet::new();
         if self.progress.begin_pass(mode) {
             counting.spawn(self.clone().count(pairs.clone()));
         }
-        if self.scopes.iter().all(Option::is_none) {
-            self.identities(&mut outcome).await;
-            self.name_other_buckets(&pairs, &mut outcome.findings).await;
+        let mut outcome = PassOutcome::default();
+        let is_whole = self.scopes.iter().all(Option::is_none);
+        if is_whole {
+            self.name_other_buckets(&pass, &pairs, &mut outcome.findings).await;
         }
+        let mut surveys = Vec::new();
         for mut pair in pairs {
-            let mut tally = BucketTally { name: pair.name(), ..BucketTally::default() };
-            let copied = async {
-                pair.is_versioned =
-                    BucketSettings { job: self, pair: &pair, findings: &mut outcome.findings }
-                        .prepare()
-                        .await?;
-                pass.bucket(self, &pair, &mut tally).await
-            };
-            let (copied, mut findings) =
-                (copied.boxed().await, std::mem::take(&mut *pass.findings.lock()));
-            copied.as_ref().err().into_iter().for_each(|fault| findings.stop(fault, &tally.name));
-            let is_complete = !findings.has(Severity::Failed);
+            let counts = Box::pin(self.bucket(&pass, &mut pair, &mut outcome.findings)).await;
+            pass.check_health(self).await;
+            let findings = std::mem::take(&mut *pass.findings.lock());
+            let is_complete = pass.is_source_healthy() && !findings.has(Severity::Failed);
             outcome.findings.append(findings);
-            outcome.buckets.extend(copied.is_ok().then_some((pair, tally, is_complete)));
+            match counts {
+                Ok(BucketCounts { tally, survey }) => {
+                    outcome.buckets.push(BucketOutcome { pair, tally, is_complete });
+                    surveys.push(survey);
+                }
+                Err(fault) if fault.code == OVERLAP => return Err(fault),
+                Err(fault) => outcome.findings.stop(&fault, &pair.name()),
+            }
             if outcome.findings.has_stopped {
                 break;
             }
+        }
+        if self.source.kind() == StoreKind::Folder
+            && !self.options.allows_empty_source
+            && surveys.len() == names.len()
+            && surveys.iter().all(|it| it.source_keys == 0)
+        {
+            outcome.findings.add_once(Severity::Differs, EMPTY_DIRECTORY);
+        }
+        if outcome.findings.has_stopped {
+            pass.doubt(self, "a side has stopped answering");
+        }
+        let swept = Box::pin(Sweep { job: self, pass: &pass }.run(surveys)).await;
+        swept.unwrap_or_else(|fault| outcome.findings.stop(&fault, ""));
+        outcome.findings.append(std::mem::take(&mut *pass.findings.lock()));
+        // Only now is it known whether the target may lose anything.
+        if is_whole && !outcome.findings.has_stopped {
+            self.identities(&mut outcome).await;
         }
         self.progress.end_pass();
         Ok(outcome)
     }
 
-    /// A mirror removes no bucket: the target may have others for good reasons.
-    async fn name_other_buckets(&self, pairs: &[BucketPair], findings: &mut Findings) {
-        let MirrorTarget::Server(server) = &self.target else { return };
-        let severity = if self.options.deletes { Severity::Differs } else { Severity::Note };
-        match retry(&*self.clock, || server.buckets()).await {
-            Ok(names) => {
-                for name in
-                    names.iter().filter(|name| pairs.iter().all(|it| *it.to.bucket != **name))
-                {
-                    findings.add(
-                        severity,
-                        "only the target has this bucket, and a mirror removes none",
-                        name,
-                    );
-                }
+    async fn bucket(
+        self: &Arc<Self>,
+        pass: &Arc<MirrorPass>,
+        pair: &mut BucketPair,
+        findings: &mut Findings,
+    ) -> MirrorResult<BucketCounts> {
+        let unfinished = format!("the comparison of {} has failed", pair.name());
+        let prepared = self.prepare(pair, findings).await;
+        pair.is_versioned = prepared.inspect_err(|fault| {
+            // A file among the folders of a directory is no bucket, and hides nothing.
+            if fault.kind != FaultKind::Impossible {
+                pass.doubt(self, &unfinished);
             }
-            Err(fault) => findings.stop(&fault, ""),
+        })?;
+        pass.bucket(self, pair).await.inspect_err(|_| pass.doubt(self, &unfinished))
+    }
+
+    /// Refuses places that overlap, and creates the target's bucket. Returns whether that has versioning.
+    async fn prepare(&self, pair: &BucketPair, findings: &mut Findings) -> MirrorResult<bool> {
+        let is_checked = self.apart.lock().contains(&pair.name());
+        if !is_checked {
+            let BucketPair { from, to, .. } = pair;
+            let only_compares = self.mandate() == Mandate::Compare;
+            let places =
+                Box::pin(locate(&*self.source, from, &*self.target_store, to, only_compares))
+                    .await?;
+            if let Some(source) = places.sources.iter().find(|it| overlaps(it, &places.target)) {
+                let message = format!(
+                    "the source and the target overlap: {source} and {} lie inside each other. \
+                     Neither was changed; copy through a third place",
+                    places.target
+                );
+                let fault = MirrorFault::new(FaultKind::Refused, message);
+                return Err(MirrorFault { code: OVERLAP.to_owned(), ..fault });
+            }
+            self.apart.lock().insert(pair.name());
+        }
+        self.writer.prepare_bucket(&mut BucketSettings { job: self, pair, findings }).await
+    }
+
+    /// A mirror removes no bucket: the target may have others for good reasons.
+    async fn name_other_buckets(
+        &self,
+        pass: &MirrorPass,
+        pairs: &[BucketPair],
+        findings: &mut Findings,
+    ) {
+        if self.target_kind == StoreKind::Folder {
+            return;
+        }
+        let names = match retry(&*self.clock, || self.target_store.buckets()).await {
+            Ok(names) => names,
+            Err(fault) => return findings.stop(&fault, ""),
+        };
+        if pairs.is_empty() && !names.is_empty() && !self.options.allows_empty_source {
+            let cause = "the source has no buckets: check the order of the arguments";
+            pass.doubt(self, cause);
+            findings.add_once(Severity::Differs, cause);
+        }
+        let severity = if self.options.deletes { Severity::Differs } else { Severity::Note };
+        for name in names.iter().filter(|name| pairs.iter().all(|it| *it.to.bucket != **name)) {
+            findings.add(
+                severity,
+                "only the target has this bucket, and a mirror removes none",
+                name,
+            );
         }
     }
 
@@ -318,7 +450,7 @@ impl MirrorJob {
         let mut last = None;
         loop {
             self.clock.sleep(TROUBLE_INTERVAL).await;
-            let trouble = self.source.take_trouble().or_else(|| self.target.store().take_trouble());
+            let trouble = self.source.take_trouble().or_else(|| self.target_store.take_trouble());
             if let Some(trouble) = trouble.filter(|it| last.as_ref() != Some(it)) {
                 self.progress.say(&format!("Trying again: {trouble}"));
                 last = Some(trouble);
@@ -353,7 +485,8 @@ impl MirrorJob {
         let (mut versions, mut bytes) = (0, 0);
         for pair in pairs {
             let mut keys = self.source.clone().list(pair.from);
-            while let Some(Ok(key)) = keys.next().await {
+            while let Some(Ok(entry)) = keys.next().await {
+                let ListedEntry::Key(key) = entry else { continue };
                 versions += key.versions.len() as u64;
                 bytes += key.versions.iter().map(|it| it.size).sum::<u64>();
             }
