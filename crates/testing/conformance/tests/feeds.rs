@@ -37,9 +37,14 @@ pub(crate) fn pass(script: Client) {
 
 impl Site {
     pub(crate) fn start() -> Self {
+        Self::with_flags(&[])
+    }
+
+    fn with_flags(more: &[&str]) -> Self {
         let scratch = Scratch::with_other_account();
         let flags = ["--nodes=1", LOOPBACK, "--lifecycle-day=1s", "--feed-limit=200"];
-        let server = started(&flags.into_iter().fold(Launch::light(&scratch), Launch::arg));
+        let flags = flags.iter().chain(more).copied();
+        let server = started(&flags.fold(Launch::light(&scratch), Launch::arg));
         Self { server, scratch }
     }
 
@@ -91,6 +96,14 @@ fn completed_means_that_the_target_holds_the_version() {
     pass(there.as_second_of(script("feeds/confirmation_suite.py", &here.server, &here.scratch)));
     here.finish();
     there.finish();
+}
+
+#[test]
+fn a_change_that_fails_alone_is_parked_and_a_comparison_finds_losses() {
+    soak::needs!(Python);
+    let site = Site::with_flags(&["--small-feeds", "--compare-replicas=1s"]);
+    pass(script("feeds/parking_suite.py", &site.server, &site.scratch));
+    site.finish();
 }
 
 #[test]

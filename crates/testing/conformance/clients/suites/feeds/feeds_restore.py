@@ -49,6 +49,9 @@ class AfterFinalize(Case):
         rules = {"QueueConfigurations": [{"QueueArn": arn, "Events": ["s3:ObjectCreated:*"]}]}
         self.s3.put_bucket_notification_configuration(Bucket=BUCKET, NotificationConfiguration=rules)
         HERE.replicate(BUCKET, f"{THERE.endpoint}/{BUCKET}")
+        deny = {"Effect": "Deny", "Principal": "*", "Action": "s3:ReplicateDelete", "Resource": f"arn:aws:s3:::{BUCKET}/*"}
+        THERE.s3.put_bucket_policy(Bucket=BUCKET, Policy=json.dumps({"Version": "2012-10-17", "Statement": [deny]}))
+        self.s3.delete_object(Bucket=BUCKET, Key="parked")
         write("saved")
         HERE.ask("meta", "backup", str(Path("saved.backup").resolve()))
         Path("sequencer").write_text(max(write(f"lost-{number}") for number in range(3)))
@@ -57,10 +60,13 @@ class AfterFinalize(Case):
 class AfterRestore(Case):
     def test_both_go_on_and_the_second_site_returns_the_lost_versions(self) -> None:
         self.assertGreater(write("restored"), Path("sequencer").read_text())
+        self.assertEqual([it["key"] for it in HERE.link(BUCKET)["parked_changes"]], ["parked"])
+        THERE.s3.delete_bucket_policy(Bucket=BUCKET)
+        wait_for(lambda: HERE.link(BUCKET)["parked"] == 0, "the parked marker")
         THERE.replicate(BUCKET, f"{ENDPOINT}/{BUCKET}")
         THERE.catch_up(BUCKET)
         self.assertEqual(versions(HERE.s3, BUCKET), versions(THERE.s3, BUCKET))
-        self.assertEqual(len(versions(HERE.s3, BUCKET)), 5)
+        self.assertEqual(len(versions(HERE.s3, BUCKET)), 6)
 
 
 if __name__ == "__main__":
