@@ -3,15 +3,17 @@
 import datetime
 import http.client
 import http.server
+import json
 import os
 import threading
 import urllib.parse
+from subprocess import CompletedProcess
 from typing import Any
 
 from botocore.exceptions import ClientError
 from harness.cases import Case, main
 from harness.common import ENDPOINT, ROOT, ask, request, unique
-from harness.feeds import Site, put_in_parts, versions, wait_for
+from harness.feeds import Site, client, put_in_parts, versions, wait_for
 
 HERE = Site(ENDPOINT, os.environ["UC_META"])
 THERE = Site(os.environ["UC_SECOND"], os.environ["UC_SECOND_META"])
@@ -29,6 +31,13 @@ class OddTarget(http.server.BaseHTTPRequestHandler):
             return
         if key == "tagged" and ("x-amz-tagging" in self.headers or "tagging" in url.query):
             self.refuse(501, "NotImplemented", "Header 'x-amz-tagging' not implemented")
+            return
+        if key.startswith("unversioned") and "versioning" in url.query and self.command == "PUT":
+            # One server refuses the setting, and another ignores it.
+            self.answer(200 if key.endswith("silent") else 501, {}, b"")
+            return
+        if url.path.startswith("/readonly/") and self.command != "GET":
+            self.refuse(403, "AccessDenied", "The key may only read")
             return
         connection = http.client.HTTPConnection(urllib.parse.urlsplit(THERE.endpoint).netloc)
         connection.request(self.command, self.path, body, dict(self.headers))
@@ -131,6 +140,31 @@ class SecondSite(SitesCase):
         for algorithm, copy in copies.items():
             for field in ("ETag", f"Checksum{algorithm}"):
                 self.assertEqual(self.there(algorithm).get(field), copy[field])
+
+
+class TargetSetup(SitesCase):
+    def add(self, url: str, *flags: str, key: str = f"{ROOT.key_id}:{ROOT.secret}") -> CompletedProcess[str]:
+        return HERE.run("replicate", "add", self.bucket, "--to", url, "--key-file", "-", *flags, stdin=key)
+
+    def test_a_target_that_cannot_keep_the_promise_is_refused(self) -> None:
+        proxy = http.server.ThreadingHTTPServer(("127.0.0.1", 0), OddTarget)
+        threading.Thread(target=proxy.serve_forever, daemon=True).start()
+        self.addCleanup(proxy.server_close)
+        self.addCleanup(proxy.shutdown)
+        causes = {"unversioned": "no versioning", "unversioned-silent": "no versioning", "readonly": "s3:PutObject"}
+        for bucket, cause in causes.items():
+            done = self.add(f"http://127.0.0.1:{proxy.server_port}/{bucket}", "--kind", "s3", "--keep-deleted")
+            self.assertNotEqual(done.returncode, 0)
+            self.assertIn(cause, done.stderr)
+
+    def test_a_temporary_key_sends_a_unicode_space_unchanged(self) -> None:
+        key = client("sts", THERE.endpoint).get_session_token()["Credentials"]
+        done = self.add(f"{THERE.endpoint}/{self.bucket}", key=json.dumps(key, default=str))
+        self.assertEqual(done.returncode, 0, done.stderr)
+        headers = {"x-amz-meta-name": "9.41\u00a0AM"}
+        self.assertEqual(ask(request("PUT", f"/{self.bucket}/k", [], headers).sign(ROOT)).status, 200)
+        HERE.catch_up(self.bucket)
+        self.assertEqual(self.there("k")["Metadata"], {"name": "=?UTF-8?B?OS40McKgQU0=?="})
 
 
 class PlainTarget(SitesCase):
