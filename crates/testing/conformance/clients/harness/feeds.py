@@ -109,7 +109,8 @@ class Line:
 
     def __init__(self, endpoint: str) -> None:
         self.target = ("127.0.0.1", urllib.parse.urlsplit(endpoint).port)
-        self.is_cut, self.sent_bytes, self.lock = False, 0, threading.Lock()
+        self.is_cut = False
+        self.lock = threading.Lock()
         self.open: list[socket.socket] = []
         self.listener = socket.create_server(("127.0.0.1", 0), backlog=256)
         self.url = f"http://127.0.0.1:{self.listener.getsockname()[1]}"
@@ -131,7 +132,6 @@ class Line:
     def pump(self, source: socket.socket, sink: socket.socket) -> None:
         with contextlib.suppress(OSError):
             while piece := source.recv(1 << 16):
-                self.sent_bytes += len(piece)
                 sink.sendall(piece)
         with contextlib.suppress(OSError):
             sink.shutdown(socket.SHUT_RDWR)

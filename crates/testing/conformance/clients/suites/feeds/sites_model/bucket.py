@@ -31,6 +31,9 @@ class Content:
             note = str(email.header.make_header(email.header.decode_header(note)))
         return cls(answer.body, answer.headers["content-type"], note)
 
+    def sha256(self) -> str:
+        return base64.b64encode(hashlib.sha256(self.body).digest()).decode()
+
     def headers(self) -> dict[str, str]:
         return {"content-type": self.media_type, NOTE: self.note}
 
@@ -59,7 +62,7 @@ class Bucket:
         path = f"/{self.name}/{key}" if key else f"/{self.name}"
         pairs = [(name.replace("_", "-"), value) for name, value in query.items()]
         request = sigv4.Request(method, path, pairs, headers, body, host=self.site.host)
-        if body:
+        if method == "PUT":
             request.headers["content-md5"] = base64.b64encode(hashlib.md5(body).digest()).decode()
         return sigv4.ask(self.site.host, request.sign(self.identity))
 
@@ -90,6 +93,8 @@ class Bucket:
         now = sigv4.utc_now()
         fields = content.headers() | {
             "key": key,
+            # A bucket with a default retention demands a checksum.
+            "x-amz-checksum-sha256": content.sha256(),
             "x-amz-algorithm": "AWS4-HMAC-SHA256",
             "x-amz-credential": f"{self.identity.key_id}/{self.identity.scope(now)}",
             "x-amz-date": f"{now:%Y%m%dT%H%M%SZ}",

@@ -1,8 +1,6 @@
 """One seed's bucket on both sites. Each request that a site acknowledges goes into the ledger."""
 
-import base64
 import collections
-import hashlib
 import random
 import time
 from typing import Any
@@ -74,7 +72,7 @@ class Round:
         headers = {"x-amz-copy-source": path, "x-amz-checksum-algorithm": "SHA256"}
         answer = self.buckets[source.writer].send("PUT", key, headers=headers)
         version = self._record(source.writer, key, answer, source.content)
-        version.sha256 = base64.b64encode(hashlib.sha256(source.content.body).digest()).decode()
+        version.sha256 = source.content.sha256()
 
     def mark(self, site: str, key: str) -> Version:
         return self._record(site, key, self.buckets[site].send("DELETE", key), None)
