@@ -1,48 +1,33 @@
-//! Copies the bytes of one version: whole, or in the parts that it was uploaded in, so that its ETag and checksum stay.
+//! Copies one version: whole, or in the parts that it was uploaded in, so that its ETag and checksum stay.
+//!
+//! No object is stored without a digest that its bytes have to fit. That is the source's ETag or, where that is no
+//! digest, the MD5 of an earlier read. A file has no digest to lose: it must not change while it is read.
 
-use std::io;
+use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::Arc;
 
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
-use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::Method;
-use http_body::Frame;
-use http_body_util::{BodyExt as _, StreamBody};
-use md5_lanes::Md5State;
-use outbound::{HttpReply, RequestBody};
 use parking_lot::Mutex;
-use s3_client::S3Request;
-use s3_client::pace::PIECE_BYTES;
-use serde::Deserialize;
-use types::hex;
+use s3_client::pace::paced;
+use s3_client::{
+    BUFFERED_MAX_BYTES, Observed, S3Request, UploadChecksum, UploadDescription, UploadError,
+    UploadFeature, UploadLayout, UploadPart, UploadReceipt, UploadSource, UploadStep, parse_etag,
+};
 
-use crate::details::{HEADERS, USER_PREFIX, VersionChecksum, VersionDetails, time_text};
+use crate::content::{self, StoredVersion, wrong_digest, wrong_length};
+use crate::details::{USER_PREFIX, VersionDetails, tags_query, time_text};
+use crate::digests::{DigestMeter, DigestVerdict, RecordedDigests};
 use crate::fault::{FaultKind, MirrorFault, MirrorResult, retry};
 use crate::key::KeyPair;
+use crate::pass::PassMode;
+use crate::plan::Permit;
 use crate::report::Severity;
+use crate::stores::folder::FolderStore;
 use crate::stores::server::ServerStore;
-use crate::stores::{ByteStream, ListedVersion, MirrorTarget, NULL_ID, SourcePart, StoreKind};
+use crate::stores::{ByteStream, ListedVersion, MirrorTarget, NULL_ID, StoreKind};
 
-/// A body of up to this length is sent from memory, on a kept connection.
-const BUFFERED_MAX_BYTES: u64 = 512 << 10;
-/// A larger file goes in parts of this length.
-const PART_BYTES: u64 = 64 << 20;
-const PART_MIN_BYTES: u64 = 5 << 20;
-const PUT_MAX_BYTES: u64 = 5 << 30;
-const PARTS_MAX: u64 = 10_000;
-const PARTS_AT_ONCE: usize = 4;
-const WRONG_DIGEST: &str = "BadDigest";
-
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-struct UploadDocument {
-    key: String,
-    upload_id: String,
-    upload: Vec<UploadDocument>,
-}
+const ENCRYPTION: &str = "x-amz-server-side-encryption";
 
 /// The copy of one version.
 pub(crate) struct VersionCopy<'a> {
@@ -50,91 +35,205 @@ pub(crate) struct VersionCopy<'a> {
     pub(crate) version: &'a ListedVersion,
     /// Its id in the target, if that takes versions.
     pub(crate) id: Option<&'a str>,
-}
-
-pub(crate) fn wrong_digest() -> MirrorFault {
-    MirrorFault {
-        code: WRONG_DIGEST.to_owned(),
-        ..MirrorFault::new(FaultKind::Refused, "its bytes do not fit its ETag")
-    }
-}
-
-/// The digest and the count of parts in an ETag; 0 for an object that was written whole.
-fn parse_etag(etag: &str) -> Option<(Vec<u8>, usize)> {
-    let (digits, count) = etag.split_once('-').unwrap_or((etag, "0"));
-    hex::decode(digits)
-        .filter(|it| it.len() == 16)
-        .zip(count.parse().ok().filter(|it| *it as u64 <= PARTS_MAX))
-}
-
-fn with_checksum(request: S3Request, checksum: Option<&VersionChecksum>) -> S3Request {
-    let Some(VersionChecksum { algorithm, value, .. }) = checksum else { return request };
-    request.header(&format!("x-amz-checksum-{algorithm}"), value)
+    /// The tags to store in place of the source's.
+    pub(crate) tags: Option<&'a BTreeMap<String, String>>,
 }
 
 impl VersionCopy<'_> {
-    pub(crate) async fn run(&self) -> MirrorResult<()> {
-        let (job, mut mismatches) = (self.pair.job, 0);
-        loop {
-            // The third attempt trusts the source: some ETags are no digests.
-            let is_checked = mismatches < 2;
-            match retry(&*job.clock, || self.attempt(is_checked)).await {
-                Err(fault) if fault.code == WRONG_DIGEST && is_checked => mismatches += 1,
-                Err(fault)
-                    if fault.code == "InvalidStorageClass" && self.refuse_class().await? => {}
-                Ok(()) if !is_checked => {
-                    let cause = "its ETag is not the MD5 of the bytes that the source sends, which were copied: check it";
-                    job.remark(Severity::Left, cause, &self.pair.name(Some(self.version)));
-                    return Ok(());
-                }
-                outcome => return outcome,
-            }
-        }
-    }
-
-    /// Notes that the target lacks the version's class. Returns whether there is one to leave out.
-    async fn refuse_class(&self) -> MirrorResult<bool> {
-        let class = self.pair.job.source.describe(&self.pair.from, self.version).await?.class;
-        Ok(class.map(|class| self.pair.job.missing_classes.lock().insert(class)).is_some())
-    }
-
-    async fn attempt(&self, is_checked: bool) -> MirrorResult<()> {
-        let (KeyPair { job, from, to, .. }, version) = (self.pair, self.version);
-        let etag = parse_etag(&version.etag).filter(|_| job.source.kind() != StoreKind::Folder);
-        let is_whole = version.size <= etag.as_ref().map_or(PART_BYTES, |_| PUT_MAX_BYTES)
-            && etag.as_ref().is_none_or(|(_, count)| *count == 0);
-        if let MirrorTarget::Server(server) = &job.target {
-            if version.is_marker {
-                let request = self
-                    .begin(server, Method::DELETE)
-                    .header("x-minio-source-deletemarker", "true");
-                return server.send_once(request).await.map(drop);
-            } else if !is_whole {
-                return Box::pin(self.in_parts(server, etag, is_checked)).await;
-            }
-        }
-        let _place = self.place(version.size).await;
-        let (details, bytes) = job.source.read(from, version, None).await?;
-        let is_digest = is_checked && details.encryption.as_ref().is_none_or(|it| it == "AES256");
-        let md5 = etag.filter(|(_, count)| *count == 0 && is_digest).map(|(md5, _)| md5);
-        let server = match &job.target {
-            MirrorTarget::Server(server) => server,
+    pub(crate) async fn run(&self, _permit: &Permit) -> MirrorResult<()> {
+        let clock = &*self.pair.job.clock;
+        match &self.pair.job.target {
             MirrorTarget::Folder(folder) => {
-                return folder.write(to, version, self.paced(bytes), md5.as_deref()).await;
+                retry(clock, || Box::pin(self.write_file(folder))).await
             }
-        };
-        let mut request = self.with_details(self.begin(server, Method::PUT), &details);
-        if let Some(md5) = md5 {
-            request = request.header("content-md5", BASE64_STANDARD.encode(md5));
+            MirrorTarget::Server(server) if self.version.is_marker => {
+                let request = || {
+                    self.begin(server, Method::DELETE).header("x-minio-source-deletemarker", "true")
+                };
+                server.send(request).await.map(drop)
+            }
+            MirrorTarget::Server(server) => {
+                let unchecked = retry(clock, || Box::pin(self.upload(server))).await?;
+                let Some(copy) = unchecked else { return Ok(()) };
+                Box::pin(self.read_back(&copy)).await;
+                Ok(())
+            }
         }
-        let checksum =
-            details.checksum.as_ref().filter(|it| self.takes(it) && !it.value.contains('-'));
-        self.send(server, with_checksum(request, checksum), bytes, version.size).await.map(drop)
     }
 
-    /// Large bodies take turns, because each has two connections and their buffers.
-    async fn place(&self, len: u64) -> Option<tokio::sync::SemaphorePermit<'_>> {
-        if len > BUFFERED_MAX_BYTES { self.pair.job.streams.acquire().await.ok() } else { None }
+    /// A failure is a remark, because the next pass may list a wrong copy with the source's ETag.
+    async fn read_back(&self, copy: &ListedVersion) {
+        match content::is_same(self.pair, self.version, copy, PassMode::Verify).await {
+            Ok(true) => self.pair.job.proven.confirm(&self.pair.to, self.version, copy),
+            Ok(false) => {
+                self.remark(Severity::Failed, "its new copy has other bytes: --verify replaces it")
+            }
+            Err(fault) if fault.is_gone() => {}
+            Err(fault) => {
+                let cause =
+                    format!("its new copy could not be compared, which --verify does: {fault}");
+                self.remark(Severity::Failed, &cause);
+            }
+        }
+    }
+
+    fn original(&self) -> StoredVersion<'_> {
+        StoredVersion::in_source(self.pair, self.version)
+    }
+
+    fn remark(&self, severity: Severity, cause: &str) {
+        self.pair.job.remark(severity, cause, &self.pair.name(Some(self.version)));
+    }
+
+    fn counted(&self, bytes: ByteStream) -> ByteStream {
+        let progress = self.pair.job.progress.clone();
+        bytes.inspect_ok(move |piece| progress.add_sent(piece.len() as u64)).boxed()
+    }
+
+    /// The next pass reads the file back, which also covers a source without digests.
+    async fn write_file(&self, folder: &FolderStore) -> MirrorResult<()> {
+        let KeyPair { job, from, to, .. } = self.pair;
+        let size = self.version.size;
+        let _turn = if size > BUFFERED_MAX_BYTES { job.streams.acquire().await.ok() } else { None };
+        let parts = self.original().parts().await?;
+        let (details, bytes) = job.source.read(from, self.version, None).await?;
+        let recorded = self.original().recorded(&details, parts);
+        let bytes = paced(self.counted(bytes), job.limit.clone());
+        let checked = CheckedBytes { bytes, left: size, meter: recorded.meter(), recorded };
+        folder
+            .write(to, self.version, stream::try_unfold(checked, CheckedBytes::advance).boxed())
+            .await
+    }
+
+    /// Returns the copy if it has to be read back, because the uploader has cut other parts than the digest covers.
+    async fn upload(&self, server: &ServerStore) -> MirrorResult<Option<ListedVersion>> {
+        let KeyPair { job, to, .. } = self.pair;
+        let parts = self.original().parts().await?;
+        let upload = self.prepare(server).await?;
+        let recorded = self.original().recorded(&upload.details, parts);
+        if !recorded.parts.is_empty() {
+            // An interrupted run may have left an upload. A failure only costs its space.
+            drop(server.client(&to.bucket).abort_uploads(&to.key).await);
+        }
+        let mut description = self.as_recorded(&upload.details, &recorded);
+        let mut receipt = None;
+        if self.original().is_file() || (recorded.md5.is_some() && description.keeps_layout()) {
+            receipt = upload.send(&description).await?;
+        }
+        if receipt.is_none() {
+            description = Box::pin(self.as_measured(&recorded)).await?;
+            receipt = upload.send(&description).await?;
+        }
+        let receipt = receipt.ok_or_else(|| {
+            let message = "its bytes differ between two reads, or change on their way to the target, so they are not copied";
+            MirrorFault::new(FaultKind::Refused, message)
+        })?;
+        upload.name_losses(&description, &receipt);
+        let copy = ListedVersion {
+            id: self.id.unwrap_or(NULL_ID).to_owned(),
+            is_read_by_key: self.id.is_none(),
+            size: self.version.size,
+            etag: receipt.etag,
+            ..ListedVersion::default()
+        };
+        if description.md5.is_some()
+            && description.md5 != parse_etag(&receipt.sent_etag).map(|it| it.md5)
+        {
+            return Ok(Some(copy));
+        }
+        if copy.etag == receipt.sent_etag && copy.etag != self.version.etag {
+            job.proven.confirm(to, self.version, &copy);
+        }
+        Ok(None)
+    }
+
+    async fn prepare<'a>(&'a self, server: &'a ServerStore) -> MirrorResult<VersionUpload<'a>> {
+        let KeyPair { job, from, to, .. } = self.pair;
+        let mut opened = None;
+        // A long body may have to wait for its turn, during which the source would close the connection.
+        let mut details = if (1..=BUFFERED_MAX_BYTES).contains(&self.version.size) {
+            let (details, bytes) = job.source.read(from, self.version, None).await?;
+            opened = Some(bytes);
+            details
+        } else {
+            job.source.describe(from, self.version).await?
+        };
+        if let Some(listed) = self.version.details.as_ref().filter(|_| self.id.is_some()) {
+            details.restore_metadata(listed);
+        }
+        if let Some(tags) = self.tags {
+            details.set_tags(tags.clone());
+        }
+        let wants_encryption = match server.kind {
+            StoreKind::Undercroft => details.encryption.is_some(),
+            StoreKind::S3 => self.has_chosen_encryption(&details),
+            // MinIO refuses the header unless it has a KMS.
+            _ => false,
+        };
+        // The header would override the bucket's default, which may be stronger.
+        let demands_encryption =
+            wants_encryption && server.lacks_default_encryption(&to.bucket).await?;
+        let opened = Mutex::new(opened);
+        Ok(VersionUpload { copy: self, server, details, demands_encryption, opened })
+    }
+
+    /// AWS and Undercroft report `AES256` for every object, but MinIO only if a user has chosen it.
+    fn has_chosen_encryption(&self, details: &VersionDetails) -> bool {
+        details.is_under_kms()
+            || (details.encryption.is_some() && self.pair.job.source.kind().is_minios())
+    }
+
+    fn as_recorded(
+        &self,
+        details: &VersionDetails,
+        recorded: &RecordedDigests,
+    ) -> UploadDescription {
+        let checksum = details.checksum.as_ref().filter(|_| recorded.checksum.is_some());
+        let checksum = checksum.map(|it| UploadChecksum {
+            algorithm: it.algorithm.to_owned(),
+            value: it.value.clone(),
+            is_full_object: it.is_full_object || recorded.parts.is_empty(),
+        });
+        self.description(recorded.parts.clone(), recorded.md5, checksum)
+    }
+
+    /// Reads the source once, judges its bytes, and describes them by their true digests.
+    async fn as_measured(&self, recorded: &RecordedDigests) -> MirrorResult<UploadDescription> {
+        let measured = self.original().measure(recorded.meter()).await?;
+        if recorded.judge(&measured) == DigestVerdict::Wrong {
+            return Err(wrong_digest());
+        }
+        let is_full = recorded.checksum.as_ref() == Some(&measured.full_checksum);
+        let composite = measured.composite_checksum.filter(|_| !is_full);
+        let checksum = UploadChecksum {
+            algorithm: recorded.algorithm.to_owned(),
+            is_full_object: composite.is_none(),
+            value: composite.unwrap_or(measured.full_checksum),
+        };
+        // The copy keeps an ETag that only looks like a digest. A checksum shows later readers that it is intact.
+        let needs_proof = self.id.is_some()
+            && parse_etag(&self.version.etag).is_some_and(|it| it.md5 != measured.md5);
+        let is_kept = needs_proof || recorded.checksum.as_ref() == Some(&checksum.value);
+        Ok(self.description(measured.parts, Some(measured.md5), is_kept.then_some(checksum)))
+    }
+
+    fn description(
+        &self,
+        parts: Vec<UploadPart>,
+        md5: Option<[u8; 16]>,
+        checksum: Option<UploadChecksum>,
+    ) -> UploadDescription {
+        // Older servers ignore this algorithm instead of refusing it.
+        let is_taken = |it: &UploadChecksum| {
+            self.pair.job.target_kind == StoreKind::Undercroft || it.algorithm != "crc64nvme"
+        };
+        UploadDescription {
+            len: self.version.size,
+            layout: if parts.is_empty() { UploadLayout::Whole } else { UploadLayout::Parts(parts) },
+            md5,
+            checksum: checksum.filter(is_taken),
+            optional: UploadFeature::ALL,
+        }
     }
 
     /// A write that keeps the version's id, date and ETag, if the target takes those.
@@ -166,279 +265,147 @@ impl VersionCopy<'_> {
             None => request,
         }
     }
+}
 
-    fn takes(&self, checksum: &VersionChecksum) -> bool {
-        self.pair.job.target_kind == StoreKind::Undercroft || checksum.algorithm != "crc64nvme"
-    }
+/// Bytes that end in a failure unless they have their length and their digests.
+struct CheckedBytes {
+    bytes: ByteStream,
+    left: u64,
+    meter: DigestMeter,
+    recorded: RecordedDigests,
+}
 
-    fn with_details(&self, mut request: S3Request, details: &VersionDetails) -> S3Request {
-        let (job, name) = (self.pair.job, || self.pair.name(Some(self.version)));
-        let details = details.clone().unexpired_at(job.now_ns());
-        for (header, value) in &details.headers {
-            request = match HEADERS.into_iter().find(|it| it == header && !it.starts_with("x-amz-"))
-            {
-                Some(header) => request.raw_header(header, value.clone()),
-                None => request.header(header, String::from_utf8_lossy(value)),
+impl CheckedBytes {
+    async fn advance(mut self) -> MirrorResult<Option<(bytes::Bytes, Self)>> {
+        let Some(piece) = self.bytes.try_next().await? else {
+            return match self.recorded.judge(&self.meter.finish()) {
+                _ if self.left > 0 => Err(wrong_length()),
+                DigestVerdict::Wrong => Err(wrong_digest()),
+                DigestVerdict::Right | DigestVerdict::Unproven => Ok(None),
             };
-            if header.starts_with(USER_PREFIX) && std::str::from_utf8(value).is_err() {
-                job.remark(
-                    Severity::Left,
-                    "bytes of its metadata that are not UTF-8 were replaced",
-                    &name(),
-                );
-            }
-        }
-        let class = details.class.clone().filter(|it| !job.missing_classes.lock().contains(it));
-        if let (Some(lacking), None) = (&details.class, &class) {
-            job.remark(
-                Severity::Left,
-                &format!("the target has no storage class {lacking}, so it got the default"),
-                &name(),
-            );
-        }
-        if details.encryption.as_ref().is_some_and(|it| it != "AES256") {
-            job.remark(
-                Severity::Left,
-                "its KMS key stays behind: the target encrypts it under its own keys",
-                &name(),
-            );
-        }
-        let optional = [
-            ("x-amz-tagging", Some(details.tags_query()).filter(|it| !it.is_empty())),
-            ("x-amz-object-lock-mode", details.retention.as_ref().map(|(mode, _)| mode.clone())),
-            (
-                "x-amz-object-lock-retain-until-date",
-                details.retention.as_ref().map(|(_, until)| time_text(*until)),
-            ),
-            ("x-amz-object-lock-legal-hold", details.has_hold.then(|| "ON".to_owned())),
-            ("x-amz-storage-class", class),
-            // MinIO refuses the header unless it has a KMS.
-            (
-                "x-amz-server-side-encryption",
-                details
-                    .encryption
-                    .filter(|_| job.target_kind != StoreKind::Minio)
-                    .map(|_| "AES256".to_owned()),
-            ),
-        ];
-        optional
-            .into_iter()
-            .filter_map(|(name, value)| Some((name, value?)))
-            .fold(request, |request, (name, value)| request.header(name, value))
-    }
-
-    /// Counts the bytes, and holds them to the bandwidth.
-    fn paced(&self, bytes: ByteStream) -> ByteStream {
-        let (limit, progress) = (self.pair.job.limit.clone(), self.pair.job.progress.clone());
-        let bytes = bytes.inspect_ok(move |piece| progress.add_sent(piece.len() as u64));
-        let Some(limit) = limit else { return bytes.boxed() };
-        let pieces = bytes
-            .map_ok(|all| {
-                stream::iter(Vec::from_iter(
-                    all.chunks(PIECE_BYTES).map(|it| Ok(all.slice_ref(it))),
-                ))
-            })
-            .try_flatten();
-        let wait = move |piece: Bytes| {
-            let limit = limit.clone();
-            async move {
-                limit.take(piece.len()).await;
-                Ok(piece)
-            }
         };
-        pieces.and_then(wait).boxed()
+        self.left = self.left.checked_sub(piece.len() as u64).ok_or_else(wrong_length)?;
+        self.meter.update(&piece);
+        Ok(Some((piece, self)))
     }
+}
 
-    async fn send(
-        &self,
-        server: &ServerStore,
-        request: S3Request,
-        bytes: ByteStream,
-        len: u64,
-    ) -> MirrorResult<HttpReply> {
-        let (bytes, unread) = (self.paced(bytes), Arc::new(Mutex::new(None)));
-        let body = if len > BUFFERED_MAX_BYTES {
-            // The request reports a failed read as a broken connection, so `unread` keeps the cause.
-            let slot = unread.clone();
-            let frames = bytes
-                .map_ok(Frame::data)
-                .map_err(move |fault| io::Error::other(slot.lock().insert(fault).clone()));
-            RequestBody::Streamed(StreamBody::new(frames).boxed_unsync())
-        } else {
-            let all = Bytes::from(bytes.try_collect::<Vec<_>>().await?.concat());
-            if all.len() as u64 != len {
-                return Err(MirrorFault::new(
-                    FaultKind::Passing,
-                    "the source sends another length than it lists",
-                ));
-            }
-            RequestBody::Repeatable(all)
-        };
-        let reply = server.send_once(request.body(body, len)).await;
-        let unread = unread.lock().take();
-        unread.map_or(reply, Err)
-    }
+/// A version as the uploader sees it.
+struct VersionUpload<'a> {
+    copy: &'a VersionCopy<'a>,
+    server: &'a ServerStore,
+    details: VersionDetails,
+    demands_encryption: bool,
+    /// The body of the reply that brought the details.
+    opened: Mutex<Option<ByteStream>>,
+}
 
-    /// The parts of the upload, if the source tells them and a target can take them.
-    async fn original_parts(&self, count: usize) -> MirrorResult<Option<Vec<SourcePart>>> {
-        let KeyPair { job, from, .. } = self.pair;
-        let asked = stream::iter(0..count)
-            .map(|index| retry(&*job.clock, move || job.source.part(from, self.version, index)));
-        let parts: Option<Vec<_>> =
-            asked.buffered(PARTS_AT_ONCE).try_collect::<Vec<_>>().await?.into_iter().collect();
-        Ok(parts.filter(|all| {
-            all.iter().map(|it| it.len).sum::<u64>() == self.version.size
-                && all
-                    .split_last()
-                    .is_some_and(|(_, others)| others.iter().all(|it| it.len >= PART_MIN_BYTES))
-        }))
-    }
-
-    async fn in_parts(
-        &self,
-        server: &ServerStore,
-        etag: Option<(Vec<u8>, usize)>,
-        is_checked: bool,
-    ) -> MirrorResult<()> {
-        let (KeyPair { job, from, to, .. }, size) = (self.pair, self.version.size);
-        let details = job.source.describe(from, self.version).await?;
-        let original = self.original_parts(etag.as_ref().map_or(0, |(_, count)| *count)).await?;
-        let is_digest = is_checked
-            && original.is_some()
-            && details.encryption.as_ref().is_none_or(|it| it == "AES256");
-        let step = PART_BYTES.max(size.div_ceil(PARTS_MAX));
-        let even = (0..size.max(1))
-            .step_by(step as usize)
-            .map(|start| SourcePart { len: step.min(size - start), checksum: None });
-        let mut parts = original.unwrap_or_else(|| even.collect());
-        let mut begin =
-            self.with_details(self.begin(server, Method::POST), &details).query("uploads", "");
-        match details
-            .checksum
-            .as_ref()
-            .filter(|it| self.takes(it) && parts.iter().all(|it| it.checksum.is_some()))
-        {
-            Some(VersionChecksum { algorithm, is_full_object, .. }) => {
-                let kind = if *is_full_object { "FULL_OBJECT" } else { "COMPOSITE" };
-                begin = begin
-                    .header("x-amz-checksum-algorithm", algorithm.to_ascii_uppercase())
-                    .header("x-amz-checksum-type", kind);
-            }
-            None => parts.iter_mut().for_each(|part| part.checksum = None),
-        }
-        self.abort_leftovers(server).await;
-        let UploadDocument { upload_id, .. } = server.fetch(begin).await?;
-        let in_upload =
-            |method| self.marked(server.object(method, to).query("uploadId", &upload_id));
-        let md5 = etag.filter(|_| is_digest).map(|(md5, _)| md5);
-        let outcome = self.send_parts(server, &in_upload, &parts, md5).await;
-        if outcome.is_err() {
-            drop(
-                server
-                    .send_once(server.object(Method::DELETE, to).query("uploadId", &upload_id))
-                    .await,
-            );
-        }
-        outcome
-    }
-
-    /// Aborts the uploads to this key that an interrupted pass has left. A failure only costs their space.
-    async fn abort_leftovers(&self, server: &ServerStore) {
-        let to = &self.pair.to;
-        let request = server
-            .client(&to.bucket)
-            .bucket(Method::GET)
-            .query("uploads", "")
-            .query("prefix", &to.key);
-        let UploadDocument { upload: all, .. } = server.fetch(request).await.unwrap_or_default();
-        for upload in all.iter().filter(|it| it.key == to.key) {
-            drop(
-                server
-                    .send_once(
-                        server.object(Method::DELETE, to).query("uploadId", &upload.upload_id),
-                    )
-                    .await,
-            );
+impl VersionUpload<'_> {
+    /// `None` if the bytes do not fit the description, and were not stored.
+    async fn send(&self, description: &UploadDescription) -> MirrorResult<Option<UploadReceipt>> {
+        match self.copy.pair.job.uploader.upload(description, self).await {
+            Ok(receipt) => Ok(Some(receipt)),
+            Err(UploadError::WrongDigest) => Ok(None),
+            Err(UploadError::WrongLength) => Err(wrong_length()),
+            Err(UploadError::Source(fault)) => Err(fault),
+            Err(UploadError::Target(error)) => Err(self.server.fault(error)),
         }
     }
 
-    /// `md5` is the digest of the parts' digests that the source's ETag promises.
-    async fn send_parts(
-        &self,
-        server: &ServerStore,
-        in_upload: &(dyn Fn(Method) -> S3Request + Sync),
-        parts: &[SourcePart],
-        md5: Option<Vec<u8>>,
-    ) -> MirrorResult<()> {
-        let (mut sends, mut start) = (Vec::new(), 0);
-        for (number, part) in (1..).zip(parts) {
-            let range = start..start + part.len;
-            let request = move || {
-                with_checksum(
-                    in_upload(Method::PUT).query("partNumber", &format!("{number}")),
-                    part.checksum.as_ref(),
-                )
+    fn with_details(&self, mut request: S3Request) -> S3Request {
+        let details = &self.details;
+        for (name, value) in &details.headers {
+            request = if name.starts_with("x-amz-") {
+                request.header(name, String::from_utf8_lossy(value))
+            } else {
+                request.raw_header(name, value.clone())
             };
-            sends.push(retry(&*self.pair.job.clock, move || {
-                Box::pin(self.send_part(server, request(), range.clone()))
-            }));
-            start += part.len;
         }
-        let replies: Vec<(String, bool)> =
-            stream::iter(sends).buffered(PARTS_AT_ONCE).try_collect().await?;
-        let digests: Option<Vec<_>> = replies
-            .iter()
-            .map(|(etag, is_digest)| hex::decode(etag).filter(|_| *is_digest))
-            .collect();
-        if md5.zip(digests).is_some_and(|(md5, digests)| md5 != Md5State::digest(&digests.concat()))
+        if let Observed::Present(tags) = &details.tags {
+            request = request.header("x-amz-tagging", tags_query(tags));
+        }
+        if let Observed::Present(retention) = &details.retention
+            && retention.until_ns > self.copy.pair.job.now_ns()
         {
-            return Err(wrong_digest());
+            request = request
+                .header("x-amz-object-lock-mode", &retention.mode)
+                .header("x-amz-object-lock-retain-until-date", time_text(retention.until_ns));
         }
-        let listed = (1..).zip(parts.iter().zip(&replies)).map(|(number, (part, (etag, _)))| {
-            let checksum = part.checksum.iter().map(|it| {
-                format!(
-                    "<Checksum{0}>{1}</Checksum{0}>",
-                    it.algorithm.to_ascii_uppercase(),
-                    it.value
-                )
-            });
-            format!(
-                "<Part><PartNumber>{number}</PartNumber><ETag>\"{etag}\"</ETag>{}</Part>",
-                String::from_iter(checksum)
-            )
-        });
-        let mut complete = self.identified(in_upload(Method::POST));
-        if self.id.is_some() {
-            complete = complete
-                .header("x-minio-replication-actual-object-size", self.version.size.to_string());
+        if details.hold == Observed::Present(()) {
+            request = request.header("x-amz-object-lock-legal-hold", "ON");
         }
-        let document = format!(
-            "<CompleteMultipartUpload>{}</CompleteMultipartUpload>",
-            String::from_iter(listed)
-        );
-        server.send_once(complete.document(document)).await.map(drop)
+        if let Some(class) = &details.class {
+            request = request.header("x-amz-storage-class", class);
+        }
+        if self.demands_encryption { request.header(ENCRYPTION, "AES256") } else { request }
     }
 
-    /// Returns the part's ETag, and whether that is its MD5.
-    async fn send_part(
-        &self,
-        server: &ServerStore,
-        request: S3Request,
-        range: Range<u64>,
-    ) -> MirrorResult<(String, bool)> {
-        let (len, range) = (range.end - range.start, Some(range).filter(|it| !it.is_empty()));
-        let _place = self.place(len).await;
-        let bytes = match range {
-            Some(range) => {
-                self.pair.job.source.read(&self.pair.from, self.version, Some(range)).await?.1
+    /// Names the losses that no later comparison shows. Those of tags and active locks it does show.
+    fn name_losses(&self, description: &UploadDescription, receipt: &UploadReceipt) {
+        let Self { copy, details, .. } = self;
+        let is_dropped = |feature| receipt.dropped.contains(&feature);
+        let mut metadata = details.headers.iter().filter(|(name, _)| name.starts_with(USER_PREFIX));
+        if metadata.any(|(_, value)| std::str::from_utf8(value).is_err()) {
+            copy.remark(Severity::Left, "bytes of its metadata that are not UTF-8 were replaced");
+        }
+        if let Some(class) =
+            details.class.as_ref().filter(|_| is_dropped(UploadFeature::StorageClass))
+        {
+            let cause = format!("the target has no storage class {class}, so it got the default");
+            copy.remark(Severity::Left, &cause);
+        }
+        if details.is_under_kms() {
+            copy.remark(
+                Severity::Left,
+                "its KMS key stays behind: the target's own encryption applies",
+            );
+        }
+        if copy.has_chosen_encryption(details) && !receipt.headers.contains_key(ENCRYPTION) {
+            copy.remark(Severity::Note, "it was encrypted, but the target reports no encryption");
+        }
+        if matches!(&details.retention, Observed::Present(it) if it.until_ns <= copy.pair.job.now_ns())
+        {
+            copy.remark(Severity::Note, "its retention has expired, so the copy has none");
+        }
+        let sent = description.checksum.as_ref().filter(|_| !is_dropped(UploadFeature::Checksum));
+        if let Some(checksum) = &details.checksum
+            && sent.is_none_or(|it| !checksum.value.starts_with(&it.value))
+        {
+            copy.remark(Severity::Note, "its additional checksum was dropped");
+        }
+    }
+}
+
+#[async_trait::async_trait]
+impl UploadSource for VersionUpload<'_> {
+    type Error = MirrorFault;
+
+    fn request(&self, step: UploadStep) -> S3Request {
+        let copy = self.copy;
+        let plain = || self.server.object(step.method(), &copy.pair.to);
+        match step {
+            UploadStep::Put | UploadStep::Begin => {
+                self.with_details(copy.begin(self.server, step.method()))
             }
-            None => stream::empty().boxed(),
+            UploadStep::Part => copy.marked(plain()),
+            UploadStep::Complete if copy.id.is_some() => copy
+                .identified(plain())
+                .header("x-minio-replication-actual-object-size", copy.version.size.to_string()),
+            UploadStep::Complete | UploadStep::Abort => plain(),
+        }
+    }
+
+    async fn read(&self, range: Range<u64>) -> MirrorResult<ByteStream> {
+        let VersionCopy { pair, version, .. } = self.copy;
+        let opened = self.opened.lock().take().filter(|_| range == (0..version.size));
+        let bytes = match opened {
+            Some(bytes) => bytes,
+            None => pair.job.source.read(&pair.from, version, Some(range)).await?.1,
         };
-        let headers = self.send(server, request, bytes, len).await?.headers;
-        let etag = headers.get("etag").and_then(|it| it.to_str().ok()).unwrap_or_default();
-        let is_digest = headers
-            .get("x-amz-server-side-encryption")
-            .is_none_or(|it| it == "AES256" && server.kind != StoreKind::Minio);
-        Ok((etag.replace(|it: char| !it.is_ascii_alphanumeric() && it != '-', ""), is_digest))
+        Ok(self.copy.counted(bytes))
+    }
+
+    fn is_passing(&self, fault: &MirrorFault) -> bool {
+        fault.kind == FaultKind::Passing
     }
 }

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use http::HeaderMap;
+use s3_client::Observed;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use types::percent;
@@ -27,14 +29,24 @@ const DEFAULT_TYPES: [&str; 2] = ["binary/octet-stream", "application/octet-stre
 pub(crate) struct VersionDetails {
     /// Those of [`HEADERS`], and user metadata, as they are sent.
     pub(crate) headers: BTreeMap<String, Vec<u8>>,
-    pub(crate) tags: BTreeMap<String, String>,
-    /// The mode, and the end in nanoseconds since 1970, cut to milliseconds.
-    pub(crate) retention: Option<(String, i128)>,
-    pub(crate) has_hold: bool,
+    /// Never present and empty.
+    pub(crate) tags: Observed<BTreeMap<String, String>>,
+    /// Set if it also has tags that begin with `aws:`, which no client may write.
+    pub(crate) has_reserved_tags: bool,
+    pub(crate) retention: Observed<VersionRetention>,
+    /// Present while its legal hold is on.
+    pub(crate) hold: Observed<()>,
     pub(crate) class: Option<String>,
     /// `AES256`, or `aws:kms`.
     pub(crate) encryption: Option<String>,
     pub(crate) checksum: Option<VersionChecksum>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct VersionRetention {
+    pub(crate) mode: String,
+    /// Since 1970, cut to milliseconds.
+    pub(crate) until_ns: i128,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,6 +82,16 @@ impl VersionDetails {
             Some(String::from_utf8_lossy(all.get(name)?).into_owned()).filter(|it| !it.is_empty())
         };
         let until = text("x-amz-object-lock-retain-until-date").and_then(|it| parse_time(&it));
+        let retention = match (text("x-amz-object-lock-mode"), until) {
+            (None, _) => Observed::Absent,
+            (Some(_), None) => Observed::Unknown("its retention has no readable date".to_owned()),
+            (Some(mode), Some(until)) => Observed::Present(VersionRetention {
+                mode: mode.to_ascii_uppercase(),
+                until_ns: until - until % 1_000_000,
+            }),
+        };
+        let has_hold =
+            text("x-amz-object-lock-legal-hold").is_some_and(|it| it.eq_ignore_ascii_case("ON"));
         let is_full_object = text("x-amz-checksum-type").is_some_and(|it| it == "FULL_OBJECT");
         let checksum = |algorithm| {
             let value = text(&format!("x-amz-checksum-{algorithm}"))?;
@@ -80,26 +102,54 @@ impl VersionDetails {
             })
         };
         let mut details = Self {
-            headers: BTreeMap::new(),
-            tags: parse_tags(&text("x-amz-tagging").unwrap_or_default()),
-            retention: text("x-amz-object-lock-mode")
-                .map(|it| it.to_ascii_uppercase())
-                .zip(until.map(|it| it - it % 1_000_000)),
-            has_hold: text("x-amz-object-lock-legal-hold")
-                .is_some_and(|it| it.eq_ignore_ascii_case("ON")),
+            retention,
+            hold: if has_hold { Observed::Present(()) } else { Observed::Absent },
             class: text("x-amz-storage-class").filter(|it| it != "STANDARD"),
             encryption: text("x-amz-server-side-encryption"),
             checksum: CHECKSUMS.into_iter().find_map(checksum),
+            ..Self::default()
         };
+        details.set_tags(parse_tags(&text("x-amz-tagging").unwrap_or_default()));
         all.retain(|name, _| HEADERS.contains(&name.as_str()) || name.starts_with(USER_PREFIX));
         all.retain(|name, value| !s3_client::is_unpack_order(name, value));
         details.headers = all;
         details
     }
 
+    pub(crate) fn of_reply(headers: &HeaderMap) -> Self {
+        Self::of(headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())))
+    }
+
+    pub(crate) fn set_tags(&mut self, mut tags: BTreeMap<String, String>) {
+        let count = tags.len();
+        tags.retain(|key, _| !key.get(..4).is_some_and(|it| it.eq_ignore_ascii_case("aws:")));
+        self.has_reserved_tags = tags.len() < count;
+        self.tags = if tags.is_empty() { Observed::Absent } else { Observed::Present(tags) };
+    }
+
+    pub(crate) fn is_under_kms(&self) -> bool {
+        self.encryption.as_ref().is_some_and(|it| it != "AES256")
+    }
+
+    /// Replies encode metadata that is not ASCII, which can exceed the limit of a write. Takes the stored form from a
+    /// listing, if a header can carry it.
+    pub(crate) fn restore_metadata(&mut self, listed: &Self) {
+        for (name, value) in &mut self.headers {
+            if let Some(stored) = listed.headers.get(name)
+                && !stored.is_ascii()
+                && !stored.iter().any(u8::is_ascii_control)
+                && decoded(value).trim().as_bytes() == stored.as_slice()
+            {
+                value.clone_from(stored);
+            }
+        }
+    }
+
     /// Forgets a retention that has ended, which no server would take.
     pub(crate) fn unexpired_at(mut self, now_ns: i128) -> Self {
-        self.retention.take_if(|(_, until)| *until <= now_ns);
+        if matches!(&self.retention, Observed::Present(it) if it.until_ns <= now_ns) {
+            self.retention = Observed::Absent;
+        }
         self
     }
 
@@ -118,24 +168,21 @@ impl VersionDetails {
         self.headers == other.headers || comparable(self) == comparable(other)
     }
 
-    pub(crate) fn has_lock_of(&self, other: &Self) -> bool {
-        (&self.retention, self.has_hold) == (&other.retention, other.has_hold)
-    }
-
-    /// Whether it has anything that a file cannot keep.
+    /// Whether it may have anything that a file cannot keep.
     pub(crate) fn exceeds_file(&self) -> bool {
         self.headers.keys().any(|name| name != HEADERS[0])
-            || !self.tags.is_empty()
-            || !self.has_lock_of(&Self::default())
+            || self.has_reserved_tags
+            || self.tags != Observed::Absent
+            || self.retention != Observed::Absent
+            || self.hold != Observed::Absent
     }
+}
 
-    pub(crate) fn tags_query(&self) -> String {
-        let encode = |text| String::from_iter(percent::encode(text, percent::COMPONENT));
-        Vec::from_iter(
-            self.tags.iter().map(|(key, value)| format!("{}={}", encode(key), encode(value))),
-        )
-        .join("&")
-    }
+/// The value of `x-amz-tagging`.
+pub(crate) fn tags_query(tags: &BTreeMap<String, String>) -> String {
+    let encode = |text| String::from_iter(percent::encode(text, percent::COMPONENT));
+    let pairs = tags.iter().map(|(key, value)| format!("{}={}", encode(key), encode(value)));
+    Vec::from_iter(pairs).join("&")
 }
 
 fn parse_tags(query: &str) -> BTreeMap<String, String> {

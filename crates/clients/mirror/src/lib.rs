@@ -22,6 +22,8 @@ mod progress;
 mod report;
 mod run;
 mod settings;
+#[cfg(test)]
+mod store_tests;
 mod stores;
 mod sweep;
 mod terminal;

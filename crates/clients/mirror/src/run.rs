@@ -8,6 +8,7 @@ use futures::stream::StreamExt as _;
 use outbound::OutboundClient;
 use parking_lot::Mutex;
 use runtime::Clock;
+use s3_client::Uploader;
 use s3_client::pace::BandwidthLimit;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -75,6 +76,8 @@ pub(crate) struct MirrorJob {
     pub(crate) target_kind: StoreKind,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) limit: Option<Arc<BandwidthLimit>>,
+    pub(crate) uploader: Uploader,
+    /// Limits the large files that are written at once.
     pub(crate) streams: Semaphore,
     pub(crate) progress: Arc<MirrorProgress>,
     pub(crate) proven: ProvenCopies,
@@ -182,11 +185,14 @@ impl MirrorJob {
         options: MirrorOptions,
         clock: Arc<dyn Clock>,
     ) -> Self {
+        let limit =
+            options.bandwidth.map(|rate| Arc::new(BandwidthLimit::new(rate, clock.clone())));
         Self {
             target_store: target.store(),
             writer: Arc::new(target.clone()),
             target_kind: target.store().kind(),
-            limit: options.bandwidth.map(|rate| Arc::new(BandwidthLimit::new(rate, clock.clone()))),
+            uploader: Uploader::new(STREAMS_MAX.min(options.parallel), limit.clone()),
+            limit,
             streams: Semaphore::new(STREAMS_MAX.min(options.parallel)),
             progress: Arc::new(MirrorProgress::new(clock.clone())),
             proven: ProvenCopies::default(),

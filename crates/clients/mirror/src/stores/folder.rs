@@ -2,6 +2,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "an operator's files, with their dates and links")]
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};
 use std::ops::Range;
@@ -12,10 +13,15 @@ use std::time::{Duration, SystemTime};
 
 use futures::stream::{BoxStream, TryStreamExt as _};
 use md5_lanes::Md5State;
+use minio_drives::SYSTEM_FOLDER;
+use parking_lot::{Mutex, RwLock};
 use runtime::off_the_runtime;
+use s3_client::Observed;
 
+use super::location::resolved;
 use super::{
-    ByteStream, KeyAddress, ListedKey, ListedVersion, NULL_ID, ObjectStore, StoreKind, from_thread,
+    ByteStream, KeyAddress, ListedEntry, ListedKey, ListedVersion, NULL_ID, ObjectStore, StoreKind,
+    StoreSide, UnknownKeys, from_thread,
 };
 use crate::details::{HEADERS, VersionDetails};
 use crate::fault::{FaultKind, MirrorFault, MirrorResult};
@@ -24,7 +30,58 @@ use crate::fault::{FaultKind, MirrorFault, MirrorResult};
 const UNFINISHED: &str = ".undercroft-unfinished-";
 const PIECE_BYTES: u64 = 256 << 10;
 
-pub(crate) struct FolderStore(pub(super) PathBuf);
+pub(crate) struct FolderStore {
+    root: PathBuf,
+    side: StoreSide,
+    /// The identity of a source's directory when it was opened.
+    opened: Option<FolderId>,
+    /// The folders on which a file system was mounted at some time in this run.
+    mounts: Mutex<BTreeSet<PathBuf>>,
+    /// Keeps the removal of emptied folders from taking one that was just made for a file.
+    pruning: RwLock<()>,
+}
+
+/// The identity of a folder, whatever its path.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct FolderId {
+    device: u64,
+    inode: u64,
+}
+
+impl FolderId {
+    pub(super) fn of(path: &Path) -> io::Result<Self> {
+        fs::metadata(path).map(|it| Self { device: it.dev(), inode: it.ino() })
+    }
+}
+
+type EntrySink<'a> = &'a dyn Fn(MirrorResult<ListedEntry>) -> bool;
+
+pub(super) fn drive_as_target() -> MirrorFault {
+    let message = "the target is a server's drive, lies in one, or holds one: name the running server, or another directory";
+    MirrorFault::new(FaultKind::Refused, message)
+}
+
+/// Whether MinIO or Undercroft keeps its own files in `dir`.
+fn is_drive(dir: &Path) -> bool {
+    let has = |name| dir.join(name).exists();
+    has(SYSTEM_FOLDER) || (has("drive.json") && has("segments"))
+}
+
+fn is_mount(dir: &Path) -> io::Result<bool> {
+    Ok(FolderId::of(dir)?.device != FolderId::of(&dir.join(".."))?.device)
+}
+
+/// Removes a folder that holds nothing but empty folders.
+fn remove_empty(dir: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        if !entry.file_type()?.is_dir() {
+            return Err(ErrorKind::DirectoryNotEmpty.into());
+        }
+        remove_empty(&entry.path())?;
+    }
+    fs::remove_dir(dir)
+}
 
 fn fault(error: io::Error) -> MirrorFault {
     let (kind, message) = match error.kind() {
@@ -44,61 +101,136 @@ fn fault(error: io::Error) -> MirrorFault {
 }
 
 fn version_of(facts: &fs::Metadata) -> ListedVersion {
-    let date_ns = i128::from(facts.mtime()) * 1_000_000_000 + i128::from(facts.mtime_nsec());
-    ListedVersion { id: NULL_ID.to_owned(), date_ns, size: facts.len(), ..ListedVersion::default() }
+    let nanos = |seconds: i64, rest: i64| i128::from(seconds) * 1_000_000_000 + i128::from(rest);
+    ListedVersion {
+        id: NULL_ID.to_owned(),
+        date_ns: nanos(facts.mtime(), facts.mtime_nsec()),
+        changed_ns: nanos(facts.ctime(), facts.ctime_nsec()),
+        size: facts.len(),
+        ..ListedVersion::default()
+    }
 }
 
-/// Sends the files below `dir` in the order of their keys. Returns `false` when the receiver has left.
-fn walk(
-    dir: &Path,
-    prefix: &str,
-    send: &dyn Fn(MirrorResult<ListedKey>) -> bool,
-) -> io::Result<bool> {
-    let mut names = Vec::new();
-    for entry in fs::read_dir(dir)? {
-        let (name, is_dir) =
-            entry.and_then(|entry| Ok((entry.file_name(), entry.file_type()?.is_dir())))?;
-        names.push((
-            format!("{prefix}{}{}", name.to_string_lossy(), if is_dir { "/" } else { "" }),
-            name,
-        ));
-    }
-    names.sort_unstable();
-    for (key, name) in
-        names.into_iter().filter(|(_, name)| !name.to_string_lossy().starts_with(UNFINISHED))
-    {
-        let (path, unreadable) = (dir.join(&name), |why: String| ListedVersion {
-            unreadable: Some(Box::new(MirrorFault::new(FaultKind::Impossible, why))),
-            ..ListedVersion::default()
-        });
-        let version = match fs::metadata(&path) {
-            _ if name.to_str().is_none() => unreadable("its name is not UTF-8".to_owned()),
-            Ok(_) if key.ends_with('/') => match walk(&path, &key, send) {
-                Ok(true) => continue,
-                Ok(false) => return Ok(false),
-                Err(error) => unreadable(format!("the folder cannot be listed: {error}")),
-            },
-            Ok(facts) if facts.is_file() => version_of(&facts),
-            Ok(_) => unreadable("it is a link to a folder, or a special file".to_owned()),
-            Err(error) => unreadable(format!("it cannot be read: {error}")),
-        };
-        if !send(Ok(ListedKey { key, versions: vec![version] })) {
-            return Ok(false);
-        }
-    }
-    Ok(true)
+/// `None` if the file was removed since its folder was read.
+fn file_at(path: &Path) -> Option<ListedVersion> {
+    let cause = match fs::metadata(path) {
+        _ if path.file_name()?.to_str().is_none() => "its name is not UTF-8".to_owned(),
+        Ok(facts) if facts.is_file() => return Some(version_of(&facts)),
+        Ok(_) => "it is a link to a folder, or a special file".to_owned(),
+        Err(error) if error.kind() == ErrorKind::NotFound && !path.is_symlink() => return None,
+        Err(error) => format!("it cannot be read: {error}"),
+    };
+    let unreadable = Some(Box::new(MirrorFault::new(FaultKind::Impossible, cause)));
+    Some(ListedVersion { unreadable, ..ListedVersion::default() })
 }
 
 impl FolderStore {
-    pub(super) fn existing(dir: &Path) -> MirrorResult<Self> {
+    fn new(dir: &Path, side: StoreSide, opened: Option<FolderId>) -> Self {
+        Self {
+            root: dir.to_owned(),
+            side,
+            opened,
+            mounts: Mutex::default(),
+            pruning: RwLock::default(),
+        }
+    }
+
+    /// The directory need not exist yet.
+    pub(crate) fn target(dir: &Path) -> MirrorResult<Self> {
+        let root = resolved(dir)?;
+        let mut below = fs::read_dir(&root).into_iter().flatten().flatten();
+        if root.join(".undercroft").exists()
+            || root.ancestors().any(is_drive)
+            || below.any(|it| is_drive(&it.path()))
+        {
+            return Err(drive_as_target());
+        }
+        Ok(Self::new(&root, StoreSide::Target, None))
+    }
+
+    pub(crate) fn existing(dir: &Path) -> MirrorResult<Self> {
         let refusal = |error| {
             format!(
                 "{} is no alias of mc, no URL, and no directory that can be read: {error}",
                 dir.display()
             )
         };
-        fs::read_dir(dir).map_err(|error| MirrorFault::new(FaultKind::Refused, refusal(error)))?;
-        Ok(Self(dir.to_owned()))
+        let opened = fs::read_dir(dir)
+            .and_then(|_| FolderId::of(dir))
+            .map_err(|error| MirrorFault::new(FaultKind::Refused, refusal(error)))?;
+        Ok(Self::new(dir, StoreSide::Source, Some(opened)))
+    }
+
+    /// Sends the files below `dir` in the order of their keys. Returns `false` when the receiver has left.
+    fn walk(&self, dir: &Path, prefix: &str, send: EntrySink<'_>) -> io::Result<bool> {
+        if self.side == StoreSide::Target && is_drive(dir) {
+            return Err(io::Error::other("it is a server's drive"));
+        } else if is_mount(dir)? {
+            self.mounts.lock().insert(dir.to_owned());
+        } else if self.mounts.lock().contains(dir) {
+            return Err(io::Error::other("its file system is no longer mounted"));
+        }
+        for (key, path) in self.children(dir, prefix)? {
+            let entry = if key.ends_with('/') {
+                let cause = match self.walk_child(&path, &key, send) {
+                    Ok(true) => continue,
+                    Ok(false) => return Ok(false),
+                    Err(cause) => cause,
+                };
+                ListedEntry::Unknown(UnknownKeys { prefix: key, cause })
+            } else {
+                let Some(version) = file_at(&path) else { continue };
+                ListedEntry::Key(ListedKey { key, versions: vec![version] })
+            };
+            if !send(Ok(entry)) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    fn walk_child(&self, dir: &Path, prefix: &str, send: EntrySink<'_>) -> MirrorResult<bool> {
+        let cause = if dir.is_symlink() {
+            "a mirror follows no link to a folder".to_owned()
+        } else if dir.file_name().and_then(|it| it.to_str()).is_none() {
+            "its name is not UTF-8".to_owned()
+        } else {
+            match self.walk(dir, prefix, send) {
+                Ok(goes_on) => return Ok(goes_on),
+                // The mirror itself removes emptied folders.
+                Err(error)
+                    if error.kind() == ErrorKind::NotFound && self.side == StoreSide::Target =>
+                {
+                    return Ok(true);
+                }
+                Err(error) => format!("the folder cannot be listed: {error}"),
+            }
+        };
+        Err(MirrorFault::new(FaultKind::Impossible, cause))
+    }
+
+    /// The paths in a folder by their keys, in order. The key of a folder ends in a slash.
+    fn children(&self, dir: &Path, prefix: &str) -> io::Result<Vec<(String, PathBuf)>> {
+        let mut children = Vec::new();
+        for entry in fs::read_dir(dir)? {
+            let entry = entry?;
+            let name = entry.file_name().to_string_lossy().into_owned();
+            if name.starts_with(UNFINISHED) {
+                continue;
+            }
+            let kind = entry.file_type()?;
+            // A broken link may stand for a file or for a folder, so it gets both keys.
+            let may_hide_keys =
+                self.side == StoreSide::Source && kind.is_symlink() && !entry.path().is_file();
+            if kind.is_dir() || may_hide_keys {
+                children.push((format!("{prefix}{name}/"), entry.path()));
+            }
+            if !kind.is_dir() {
+                children.push((format!("{prefix}{name}"), entry.path()));
+            }
+        }
+        children.sort_unstable();
+        Ok(children)
     }
 
     /// The file of a key. No key leads out of the directory.
@@ -115,17 +247,18 @@ impl FolderStore {
                 "a key with `..`, `.` or an empty part has no file's name",
             ));
         }
-        Ok(names.fold(self.0.clone(), |path, name| path.join(name)))
+        Ok(names.fold(self.root.clone(), |path, name| path.join(name)))
     }
 
     /// Makes a folder below the directory. It follows no link, which could lead out.
     fn make_folder(&self, path: &Path) -> io::Result<()> {
-        let Some(parent) = path.parent().filter(|_| path != self.0) else {
+        let Some(parent) = path.parent().filter(|_| path != self.root) else {
             return fs::create_dir_all(path);
         };
         self.make_folder(parent)?;
         match fs::create_dir(path) {
             Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
+            Err(_) if is_drive(path) => Err(io::Error::other("a server's drive is in the way")),
             _ => fs::symlink_metadata(path)?
                 .is_dir()
                 .then_some(())
@@ -139,13 +272,12 @@ impl FolderStore {
         off_the_runtime(|| self.make_folder(&path)).map_err(fault)
     }
 
-    /// Replaces the file of a key once all its bytes are synced. `md5` is their expected digest.
+    /// Replaces the file of a key once all its bytes are synced. A failure of `bytes` leaves the old file.
     pub(crate) async fn write(
         &self,
         at: &KeyAddress,
         version: &ListedVersion,
         mut bytes: ByteStream,
-        md5: Option<&[u8]>,
     ) -> MirrorResult<()> {
         let path = self.path_of(at)?;
         let unfinished = path.with_file_name(format!(
@@ -154,37 +286,42 @@ impl FolderStore {
         ));
         let written = async {
             let create = || {
-                self.make_folder(path.parent().unwrap_or(&self.0))?;
+                let _kept = self.pruning.read();
+                self.make_folder(path.parent().unwrap_or(&self.root))?;
                 _ = fs::remove_file(&unfinished);
                 File::create_new(&unfinished)
             };
-            let (mut file, mut digest, mut len) =
-                (off_the_runtime(create).map_err(fault)?, Md5State::default(), 0);
+            let mut file = off_the_runtime(create).map_err(fault)?;
             while let Some(piece) = bytes.try_next().await? {
-                digest.update(&piece);
-                len += piece.len() as u64;
                 off_the_runtime(|| file.write_all(&piece)).map_err(fault)?;
-            }
-            if len != version.size {
-                return Err(fault(ErrorKind::UnexpectedEof.into()));
-            } else if md5.is_some_and(|md5| md5 != digest.finish()) {
-                return Err(crate::copy::wrong_digest());
             }
             let date = SystemTime::UNIX_EPOCH
                 + Duration::from_nanos(version.date_ns.try_into().unwrap_or(0));
             off_the_runtime(|| {
-                file.set_modified(date)
-                    .and_then(|()| file.sync_all())
-                    .and_then(|()| fs::rename(&unfinished, &path))
+                file.set_modified(date)?;
+                file.sync_all()?;
+                if fs::symlink_metadata(&path).is_ok_and(|it| it.is_dir()) && !is_drive(&path) {
+                    let _alone = self.pruning.write();
+                    remove_empty(&path)?;
+                }
+                fs::rename(&unfinished, &path)
             })
             .map_err(fault)
         };
         written.await.inspect_err(|_| _ = fs::remove_file(&unfinished))
     }
 
-    pub(crate) fn remove(&self, at: &KeyAddress) -> MirrorResult<()> {
+    /// Removes the file of a key, and the folders that this empties.
+    pub(super) fn remove(&self, at: &KeyAddress) -> MirrorResult<()> {
         let path = self.path_of(at)?;
-        off_the_runtime(|| fs::remove_file(path)).map_err(fault)
+        off_the_runtime(|| {
+            fs::remove_file(&path).map_err(fault)?;
+            let _alone = self.pruning.write();
+            let mut folders = path.ancestors().skip(1).take(at.key.matches('/').count());
+            // The first folder with other files ends this.
+            _ = folders.try_for_each(fs::remove_dir);
+            Ok(())
+        })
     }
 }
 
@@ -194,10 +331,43 @@ impl ObjectStore for FolderStore {
         StoreKind::Folder
     }
 
+    fn roots(&self) -> &[PathBuf] {
+        std::slice::from_ref(&self.root)
+    }
+
+    async fn health(&self) -> MirrorResult<()> {
+        let lost = off_the_runtime(|| {
+            if self.opened.is_some() && FolderId::of(&self.root).ok() != self.opened {
+                return Some(self.root.clone());
+            }
+            self.mounts.lock().iter().find(|it| !is_mount(it).unwrap_or(false)).cloned()
+        });
+        let Some(dir) = lost else { return Ok(()) };
+        let message = format!(
+            "{} was unmounted or replaced during the run: mount it, and start the mirror again",
+            dir.display()
+        );
+        Err(MirrorFault::new(FaultKind::Refused, message))
+    }
+
+    async fn holds(&self, at: &KeyAddress, _: Option<&str>) -> Observed<()> {
+        let Ok(path) = self.path_of(at) else { return Observed::Absent };
+        let no_such_file =
+            [ErrorKind::NotFound, ErrorKind::NotADirectory, ErrorKind::InvalidFilename];
+        match off_the_runtime(|| fs::symlink_metadata(&path)) {
+            Ok(facts) if facts.is_dir() || at.key.ends_with('/') => Observed::Absent,
+            Ok(_) => Observed::Present(()),
+            Err(error) if no_such_file.contains(&error.kind()) => {
+                self.health().await.map(|()| None).map_err(|fault| fault.message).into()
+            }
+            Err(error) => Observed::Unknown(fault(error).message),
+        }
+    }
+
     /// Its folders, and the files among them, which [`Self::require`] then names.
     async fn buckets(&self) -> MirrorResult<Vec<String>> {
         let names = off_the_runtime(|| {
-            fs::read_dir(&self.0)?
+            fs::read_dir(&self.root)?
                 .map(|it| Ok(it?.file_name().to_string_lossy().into_owned()))
                 .collect::<io::Result<Vec<_>>>()
         });
@@ -215,10 +385,10 @@ impl ObjectStore for FolderStore {
         self.path_of(at)?.is_dir().then_some(()).ok_or(refusal)
     }
 
-    fn list(self: Arc<Self>, from: KeyAddress) -> BoxStream<'static, MirrorResult<ListedKey>> {
+    fn list(self: Arc<Self>, from: KeyAddress) -> BoxStream<'static, MirrorResult<ListedEntry>> {
         from_thread(1000, move |send| {
             let walked =
-                self.path_of(&from).and_then(|dir| walk(&dir, &from.key, send).map_err(fault));
+                self.path_of(&from).and_then(|dir| self.walk(&dir, &from.key, send).map_err(fault));
             walked.err().map(|fault| send(Err(fault)));
         })
     }
@@ -235,8 +405,8 @@ impl ObjectStore for FolderStore {
         range: Option<Range<u64>>,
     ) -> MirrorResult<(VersionDetails, ByteStream)> {
         let (path, range) =
-            (self.0.join(&*at.bucket).join(&at.key), range.unwrap_or(0..version.size));
-        let listed = (version.size, version.date_ns);
+            (self.root.join(&*at.bucket).join(&at.key), range.unwrap_or(0..version.size));
+        let listed = (version.size, version.date_ns, version.changed_ns);
         let bytes = from_thread(4, move |send| {
             let read = || {
                 let file = File::open(path)?;
@@ -245,7 +415,8 @@ impl ObjectStore for FolderStore {
                     file.read_exact_at(&mut piece, offset)?;
                     // The last piece is withheld if the file has changed, so that no mixture is stored.
                     let now = version_of(&file.metadata()?);
-                    if (now.size, now.date_ns) != listed || !send(Ok(piece.into())) {
+                    if (now.size, now.date_ns, now.changed_ns) != listed || !send(Ok(piece.into()))
+                    {
                         return Err(io::Error::from(ErrorKind::UnexpectedEof));
                     }
                 }

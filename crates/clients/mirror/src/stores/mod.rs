@@ -1,22 +1,25 @@
-//! The places that a mirror reads and writes.
+//! The places that a mirror reads and writes. They report facts, and decide nothing.
 
 mod drives;
 pub(crate) mod folder;
+mod hidden;
 mod listing;
+pub(crate) mod location;
 pub(crate) mod server;
 
+use std::fmt;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt as _};
-use minio_drives::{FoundVersion, MinioDrives, OpenError, SYSTEM_FOLDER};
+use http::Method;
+use minio_drives::{FoundVersion, OpenError, SYSTEM_FOLDER};
 use minio_forms::identities::IdentityExport;
 use outbound::{Endpoint, OutboundClient};
 use runtime::Clock;
-use runtime::disk::RealDisk;
-use s3_client::Credentials;
+use s3_client::{Credentials, Observed};
 use tokio::sync::mpsc;
 
 use self::drives::DriveStore;
@@ -24,6 +27,7 @@ use self::folder::FolderStore;
 use self::server::ServerStore;
 use crate::details::{VersionChecksum, VersionDetails};
 use crate::fault::{FaultKind, MirrorFault, MirrorResult};
+use crate::plan::Permit;
 use crate::report::{Findings, Severity};
 
 /// The id of a version that was written without versioning.
@@ -49,6 +53,29 @@ pub struct ServerPlace {
     pub credentials: Credentials,
     /// Its kind, if a proxy hides that.
     pub kind: Option<StoreKind>,
+    /// The region to sign for until the server names another.
+    pub region: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StoreSide {
+    Source,
+    Target,
+}
+
+impl StoreSide {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Source => "the source",
+            Self::Target => "the target",
+        }
+    }
+}
+
+impl fmt::Display for StoreSide {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
 }
 
 /// The program behind a place.
@@ -96,6 +123,10 @@ pub(crate) struct ListedVersion {
     /// Set if the listing has them.
     pub(crate) details: Option<Box<VersionDetails>>,
     pub(crate) unreadable: Option<Box<MirrorFault>>,
+    /// Set if reads must omit its id: servers without versions refuse even `null`.
+    pub(crate) is_read_by_key: bool,
+    /// The time of a file's last change, which no program can set back.
+    pub(crate) changed_ns: i128,
     pub(crate) on_drives: Option<Arc<FoundVersion>>,
 }
 
@@ -104,6 +135,21 @@ pub(crate) struct ListedKey {
     pub(crate) key: String,
     /// Newest first.
     pub(crate) versions: Vec<ListedVersion>,
+}
+
+/// Keys that a store cannot list, such as those in an unreadable folder.
+#[derive(Clone, Debug)]
+pub(crate) struct UnknownKeys {
+    /// Any key that begins with this may exist. It includes the prefix of the listing.
+    pub(crate) prefix: String,
+    pub(crate) cause: MirrorFault,
+}
+
+/// An item of a listing. An unknown range stands where a key with the name of its prefix would.
+#[derive(Debug)]
+pub(crate) enum ListedEntry {
+    Key(ListedKey),
+    Unknown(UnknownKeys),
 }
 
 /// A part that a version was uploaded in.
@@ -131,7 +177,24 @@ pub(crate) trait ObjectStore: Send + Sync + 'static {
     }
 
     /// The keys that begin with `from.key`, in the order of their bytes. The stream ends after a failure.
-    fn list(self: Arc<Self>, from: KeyAddress) -> BoxStream<'static, MirrorResult<ListedKey>>;
+    fn list(self: Arc<Self>, from: KeyAddress) -> BoxStream<'static, MirrorResult<ListedEntry>>;
+
+    /// Fails unless the store shows now that its listings are complete: a server has a quorum in all its erasure sets,
+    /// and a directory is still the one that was opened.
+    async fn health(&self) -> MirrorResult<()>;
+
+    /// Looks for the version `id`, or else for the current object, without a listing. A delete marker is present only
+    /// under its id.
+    async fn holds(&self, at: &KeyAddress, id: Option<&str>) -> Observed<()>;
+
+    /// The directories that it reads; none for a server.
+    fn roots(&self) -> &[PathBuf] {
+        &[]
+    }
+
+    fn as_server(&self) -> Option<&ServerStore> {
+        None
+    }
 
     async fn describe(
         &self,
@@ -157,9 +220,10 @@ pub(crate) trait ObjectStore: Send + Sync + 'static {
         Ok(None)
     }
 
-    /// The document of a setting such as `lifecycle`, if the bucket has it.
-    async fn setting(&self, _bucket: &str, _name: &'static str) -> MirrorResult<Option<Bytes>> {
-        Ok(None)
+    /// The document of a setting such as `lifecycle`. It is unknown if the store refuses to show it; a failure
+    /// concerns the whole store.
+    async fn setting(&self, _bucket: &str, _name: &'static str) -> MirrorResult<Observed<Bytes>> {
+        Ok(Observed::Absent)
     }
 
     /// Its identities, and the key of its root if that is known.
@@ -180,6 +244,24 @@ impl MirrorTarget {
         match self {
             Self::Server(server) => server.clone(),
             Self::Folder(folder) => folder.clone(),
+        }
+    }
+
+    /// Removes the version `id`, or else the current object. It bypasses no lock.
+    pub(crate) async fn remove(
+        &self,
+        at: &KeyAddress,
+        id: Option<&str>,
+        _permit: &Permit,
+    ) -> MirrorResult<()> {
+        match (self, id) {
+            (Self::Folder(folder), _) => folder.remove(at),
+            (Self::Server(server), Some(id)) => {
+                server.send(|| server.version(Method::DELETE, at, id)).await.map(drop)
+            }
+            (Self::Server(server), None) => {
+                server.send(|| server.object(Method::DELETE, at)).await.map(drop)
+            }
         }
     }
 }
@@ -203,7 +285,7 @@ impl MirrorPlace {
         let dirs = match self {
             Self::Server(place) => {
                 return Ok(Arc::new(
-                    ServerStore::connect(place, "the source", client, clock).await?,
+                    ServerStore::connect(place, StoreSide::Source, client, clock).await?,
                 ));
             }
             Self::Directories(dirs) => dirs,
@@ -214,18 +296,8 @@ impl MirrorPlace {
             refuse_part_of_drives(dir)?;
             return Ok(Arc::new(FolderStore::existing(dir)?));
         }
-        match MinioDrives::open(Arc::new(RealDisk), &dirs) {
-            Ok(drives) => {
-                drives.notes.iter().for_each(|note| findings.add(Severity::Note, note, ""));
-                if drives.lost_sets > 0 {
-                    findings.add(
-                        Severity::Differs,
-                        "an erasure set has no drive here, so its objects cannot even be named",
-                        "",
-                    );
-                }
-                Ok(Arc::new(DriveStore(Arc::new(drives))))
-            }
+        match DriveStore::open(&dirs, findings) {
+            Ok(drives) => Ok(Arc::new(drives)),
             Err(OpenError::PlainFiles(dir)) => {
                 let cause = "in MinIO's old plain files, only the files are read: no metadata, settings or users";
                 findings.add(Severity::Left, cause, "");
@@ -242,20 +314,11 @@ impl MirrorPlace {
     ) -> MirrorResult<MirrorTarget> {
         match self {
             Self::Server(place) => Ok(MirrorTarget::Server(Arc::new(
-                ServerStore::connect(place, "the target", client, clock).await?,
+                ServerStore::connect(place, StoreSide::Target, client, clock).await?,
             ))),
             Self::Directories(dirs) => match &dirs[..] {
-                [dir]
-                    if ![SYSTEM_FOLDER, ".undercroft", "drive.json"]
-                        .iter()
-                        .any(|it| dir.join(it).exists()) =>
-                {
-                    Ok(MirrorTarget::Folder(Arc::new(FolderStore(dir.clone()))))
-                }
-                _ => Err(MirrorFault::new(
-                    FaultKind::Refused,
-                    "the target is a server's drive: name the running server instead",
-                )),
+                [dir] => Ok(MirrorTarget::Folder(Arc::new(FolderStore::target(dir)?))),
+                _ => Err(folder::drive_as_target()),
             },
         }
     }
@@ -299,6 +362,12 @@ pub(crate) async fn versions_of(
     store: Arc<dyn ObjectStore>,
     at: &KeyAddress,
 ) -> MirrorResult<Vec<ListedVersion>> {
-    let first = store.list(at.clone()).next().await.transpose()?;
-    Ok(first.filter(|it| it.key == at.key).map(|it| it.versions).unwrap_or_default())
+    if let Some(server) = store.as_server() {
+        return Box::pin(listing::one_key(server, at)).await;
+    }
+    match store.list(at.clone()).next().await.transpose()? {
+        Some(ListedEntry::Key(found)) if found.key == at.key => Ok(found.versions),
+        Some(ListedEntry::Unknown(range)) if at.key.starts_with(&range.prefix) => Err(range.cause),
+        _ => Ok(Vec::new()),
+    }
 }

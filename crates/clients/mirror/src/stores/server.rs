@@ -1,67 +1,102 @@
 //! An S3 server: the connection to it, and its reads.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt as _};
-use http::{HeaderMap, Method, header};
+use http::{HeaderMap, Method, Response};
 use minio_forms::ADMIN_PATH;
 use minio_forms::identities::{EXPORT_MAX_BYTES, IdentityExport};
-use outbound::{HttpReply, OutboundClient};
+use outbound::{CallLimits, HttpReply, OutboundClient, ReplyBody};
 use parking_lot::Mutex;
 use runtime::Clock;
-use s3_client::{BucketClient, Credentials, S3Error, S3Request, parse_xml};
-use serde::Deserialize;
-use serde::de::DeserializeOwned;
+use s3_client::{BucketClient, Credentials, Observed, S3Error, S3Request, parse_xml, root_element};
+use serde::de::IgnoredAny;
+use tokio::sync::OnceCell;
 
+use super::hidden::HiddenDetails;
+use super::listing::{self, ListingKind};
 use super::{
-    ByteStream, KeyAddress, ListedKey, ListedVersion, NULL_ID, ObjectStore, ServerPlace,
-    SourcePart, StoreKind, listing,
+    ByteStream, KeyAddress, ListedEntry, ListedVersion, NULL_ID, ObjectStore, ServerPlace,
+    SourcePart, StoreKind, StoreSide,
 };
 use crate::details::VersionDetails;
 use crate::fault::{FaultKind, MirrorFault, MirrorResult, retry};
 
 const DEFAULT_REGION: &str = "us-east-1";
+const HEALTH_LIMITS: CallLimits =
+    CallLimits { deadline: Duration::from_secs(20), reply_max_bytes: 1 << 20 };
+/// The codes with which a server refuses every request of a key.
+const INVALID_KEY: [&str; 6] = [
+    "ExpiredToken",
+    "InvalidAccessKeyId",
+    "InvalidToken",
+    "InvalidTokenId",
+    "RequestTimeTooSkewed",
+    "TokenRefreshRequired",
+];
 
 pub(crate) struct ServerStore {
     pub(crate) kind: StoreKind,
-    /// `the source` or `the target`.
-    pub(crate) side: &'static str,
+    pub(crate) side: StoreSide,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) credentials: Credentials,
-    /// The region that it wants signatures for, unless that is the default.
-    pub(crate) region: Option<String>,
+    pub(super) origin: String,
+    has_health_routes: bool,
+    outbound: OutboundClient,
     root: BucketClient,
     clients: Mutex<HashMap<String, BucketClient>>,
+    facts: Mutex<HashMap<Arc<str>, BucketFacts>>,
     trouble: Mutex<Option<String>>,
 }
 
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-struct ElementList {
-    buckets: NamedElements,
-    tag_set: NamedElements,
-    continuation_token: String,
+/// The facts that are read once in each listing of a bucket, instead of once for each object.
+#[derive(Clone, Default)]
+pub(super) struct BucketFacts {
+    pub(super) listing: ListingKind,
+    pub(super) hidden: Arc<OnceCell<HiddenDetails>>,
+    encryption: Arc<OnceCell<Observed<Bytes>>>,
 }
 
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct NamedElements {
-    #[serde(rename = "Bucket", alias = "Tag")]
-    all: Vec<NamedElement>,
+/// Whether a failure concerns every request, and so says nothing about the thing that was requested.
+pub(super) fn concerns_all(fault: &MirrorFault) -> bool {
+    fault.kind == FaultKind::Passing || INVALID_KEY.contains(&fault.code.as_str())
 }
 
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-struct NamedElement {
-    #[serde(alias = "Key")]
-    name: String,
-    value: String,
+fn etag_of(headers: &HeaderMap) -> &str {
+    text(headers, "etag").trim_start_matches("W/").trim_matches('"')
 }
 
-fn text<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
+fn len_of(headers: &HeaderMap) -> Option<u64> {
+    text(headers, "content-length").parse().ok()
+}
+
+fn changed() -> MirrorFault {
+    MirrorFault::new(FaultKind::Gone, "it has changed")
+}
+
+/// A `null` version may have been replaced since the listing.
+fn require_listed(headers: &HeaderMap, version: &ListedVersion) -> MirrorResult<()> {
+    if version.id != NULL_ID || etag_of(headers) == version.etag { Ok(()) } else { Err(changed()) }
+}
+
+async fn get_health(
+    client: &OutboundClient,
+    origin: &str,
+    route: &str,
+    side: StoreSide,
+) -> MirrorResult<HttpReply> {
+    let url = format!("{origin}/minio/health/{route}")
+        .parse()
+        .map_err(|error| MirrorFault::new(FaultKind::Refused, error))?;
+    let reply = client.get(&url, HEALTH_LIMITS).await;
+    reply.map_err(|error| MirrorFault::of_server(side.name(), error.into()))
+}
+
+pub(super) fn text<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
     headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
@@ -69,93 +104,104 @@ impl ServerStore {
     /// Learns the server's kind and region, and whether it knows the key.
     pub(super) async fn connect(
         place: ServerPlace,
-        side: &'static str,
+        side: StoreSide,
         client: &OutboundClient,
         clock: &Arc<dyn Clock>,
     ) -> MirrorResult<Self> {
-        let ServerPlace { endpoint, path, credentials, kind } = place;
-        let kind = Self::kind_at(&endpoint, kind, side, client).await?;
-        let root = BucketClient::new(
-            client.clone(),
-            clock.clone(),
-            (endpoint, ""),
-            credentials.clone(),
-            DEFAULT_REGION,
-        );
-        let mut store = Self {
-            kind,
-            side,
-            clock: clock.clone(),
-            credentials,
-            region: None,
-            root,
-            clients: Mutex::default(),
-            trouble: Mutex::default(),
-        };
-        let bucket = path.split('/').next().unwrap_or_default();
-        let probe = |root: &BucketClient| match bucket {
-            "" => root.server(Method::GET, "/"),
-            _ => root
-                .sibling(bucket, None)
-                .bucket(Method::GET)
-                .query("list-type", "2")
-                .query("max-keys", "0"),
-        };
-        if let Err(S3Error::Refused { region: Some(region), .. }) = probe(&store.root).send().await
-        {
-            (store.root, store.region) = (
-                store.root.sibling("", Some(&region)),
-                Some(region).filter(|it| it != DEFAULT_REGION),
-            );
-        }
-        let is_listing = |body: &[u8]| body.windows(5).take(256).any(|it| it == b"<List");
-        match store.send(|| probe(&store.root)).await {
-            Ok(reply) if !is_listing(&reply.body) => Err(store.fault(S3Error::Malformed)),
-            // A key may be allowed to list only a prefix.
-            Err(fault)
-                if !fault.is_gone() && (bucket.is_empty() || fault.code != "AccessDenied") =>
-            {
-                Err(fault)
-            }
-            _ => Ok(store),
-        }
-    }
-
-    /// The program that answers, unless the operator has `named` it. Fails early if none does.
-    async fn kind_at(
-        endpoint: &outbound::Endpoint,
-        named: Option<StoreKind>,
-        side: &'static str,
-        client: &OutboundClient,
-    ) -> MirrorResult<StoreKind> {
-        let health = format!("{}/minio/health/live", endpoint.origin())
-            .parse()
-            .map_err(|error| MirrorFault::new(FaultKind::Refused, error))?;
-        let limits = outbound::CallLimits {
-            deadline: std::time::Duration::from_secs(20),
-            reply_max_bytes: 1 << 20,
-        };
-        let reply = client
-            .get(&health, limits)
-            .await
-            .map_err(|error| MirrorFault::of_server(side, error.into()))?;
-        Ok(match (named, text(&reply.headers, "server")) {
+        let ServerPlace { endpoint, path, credentials, kind, region } = place;
+        let origin = endpoint.origin();
+        let live = get_health(client, &origin, "live", side).await?;
+        let has_health_routes = live.status.is_success() && live.body.is_empty();
+        let kind = match (kind, text(&live.headers, "server")) {
             (Some(kind), _) => kind,
             (_, "Undercroft") => StoreKind::Undercroft,
             (_, name) if name.starts_with("MinIO") => StoreKind::Minio,
-            _ if reply.status.is_success() && reply.body.is_empty() => {
-                let flag = if side.ends_with("source") { "--from-kind" } else { "--to-kind" };
+            _ if has_health_routes => {
+                let flag = if side == StoreSide::Source { "--from-kind" } else { "--to-kind" };
                 return Err(MirrorFault::new(
                     FaultKind::Refused,
                     format!("a proxy hides which program {side} is: say it with {flag}"),
                 ));
             }
             _ => StoreKind::S3,
-        })
+        };
+        let root = BucketClient::new(
+            client.clone(),
+            clock.clone(),
+            (endpoint, ""),
+            credentials.clone(),
+            region.as_deref().unwrap_or(DEFAULT_REGION),
+        );
+        let store = Self {
+            kind,
+            side,
+            clock: clock.clone(),
+            credentials,
+            origin,
+            has_health_routes,
+            outbound: client.clone(),
+            root,
+            clients: Mutex::default(),
+            facts: Mutex::default(),
+            trouble: Mutex::default(),
+        };
+        store.try_listing(path.split('/').next().unwrap_or_default()).await?;
+        Ok(store)
+    }
+
+    async fn try_listing(&self, bucket: &str) -> MirrorResult<()> {
+        let request = || match bucket {
+            "" => self.root.server(Method::GET, "/"),
+            _ => self
+                .client(bucket)
+                .bucket(Method::GET)
+                .query("list-type", "2")
+                .query("max-keys", "0"),
+        };
+        let reply = match self.send(request).await {
+            // The bucket may be new, and a key may be allowed to list only a prefix.
+            Err(fault)
+                if fault.is_gone() || (!bucket.is_empty() && fault.code == "AccessDenied") =>
+            {
+                return Ok(());
+            }
+            reply => reply?,
+        };
+        match (bucket.is_empty(), root_element(&reply.body).as_deref()) {
+            (true, Some("ListBucketResult")) => Err(MirrorFault::new(
+                FaultKind::Refused,
+                format!(
+                    "the host of {} stands for one bucket: write https://HOST/BUCKET, not https://BUCKET.HOST",
+                    self.side
+                ),
+            )),
+            (_, Some(root)) if root.starts_with("List") => Ok(()),
+            _ => Err(self.fault(S3Error::Malformed)),
+        }
+    }
+
+    pub(super) fn bucket_facts(&self, bucket: &Arc<str>) -> BucketFacts {
+        self.facts.lock().entry(bucket.clone()).or_default().clone()
+    }
+
+    /// Forgets the facts of the former listing, so that a watch follows changed rights and settings.
+    pub(super) fn begin_listing(&self, bucket: &Arc<str>, listing: ListingKind) {
+        self.facts.lock().insert(bucket.clone(), BucketFacts { listing, ..BucketFacts::default() });
+    }
+
+    /// Whether the bucket is known to store a write unencrypted unless the write names an encryption.
+    pub(crate) async fn lacks_default_encryption(&self, bucket: &Arc<str>) -> MirrorResult<bool> {
+        let known = self.bucket_facts(bucket).encryption;
+        let setting = known.get_or_try_init(|| self.setting(bucket, "encryption")).await?;
+        Ok(*setting == Observed::Absent)
     }
 
     pub(crate) fn fault(&self, error: S3Error) -> MirrorFault {
-        let fault = MirrorFault::of_server(self.side, error);
+        let is_unsupported = error.is_unsupported();
+        let mut fault = MirrorFault::of_server(self.side.name(), error);
+        if is_unsupported {
+            fault.kind = FaultKind::Unbuilt;
+        }
         if fault.kind == FaultKind::Passing {
             *self.trouble.lock() = Some(fault.message.clone());
         }
@@ -174,7 +220,18 @@ impl ServerStore {
         self.client(&at.bucket).object(method, &at.key)
     }
 
-    /// A request to one version. Servers without versions refuse its id, even `null`.
+    /// A read of a version that this server has listed.
+    pub(super) fn listed(
+        &self,
+        method: Method,
+        at: &KeyAddress,
+        version: &ListedVersion,
+    ) -> S3Request {
+        let request = self.object(method, at);
+        if version.is_read_by_key { request } else { request.query("versionId", &version.id) }
+    }
+
+    /// A write to one version. In a plain S3 that is the current one, and the server may refuse the id `null`.
     pub(crate) fn version(&self, method: Method, at: &KeyAddress, id: &str) -> S3Request {
         let request = self.object(method, at);
         if id == NULL_ID && self.kind == StoreKind::S3 {
@@ -197,61 +254,87 @@ impl ServerStore {
         Box::pin(request.send()).await.map_err(|error| self.fault(error))
     }
 
-    pub(crate) async fn fetch<T: DeserializeOwned>(&self, request: S3Request) -> MirrorResult<T> {
-        parse_xml(&self.send_once(request).await?.body).map_err(|error| self.fault(error))
+    fn read_fault(&self, error: S3Error) -> MirrorFault {
+        let message = error.to_string().to_lowercase();
+        let wants_key = ["encrypt", "customer"].iter().any(|word| message.contains(word));
+        match error.status() {
+            Some(400) if wants_key && !error.code().starts_with("KMS") => MirrorFault::new(
+                FaultKind::Impossible,
+                "it is encrypted with its owner's key (SSE-C): its owner must copy it",
+            ),
+            // The key's version is a delete marker now.
+            Some(405) => changed(),
+            _ => self.fault(error),
+        }
     }
 
-    /// Sends a GET or HEAD, and verifies that the version is still the listed one.
-    async fn open(
-        &self,
-        request: S3Request,
-        version: &ListedVersion,
-    ) -> MirrorResult<http::Response<outbound::ReplyBody>> {
-        let reply = Box::pin(request.header("x-amz-checksum-mode", "ENABLED").open())
-            .await
-            .map_err(|error| match error.status() {
-                // A HEAD has no message.
-                Some(400)
-                    if error.code().is_empty()
-                        || ["encrypt", "customer"]
-                            .iter()
-                            .any(|word| error.to_string().to_lowercase().contains(word)) =>
-                {
-                    MirrorFault::new(
-                        FaultKind::Impossible,
-                        "it is encrypted with its owner's key (SSE-C): its owner must copy it",
-                    )
-                }
-                // The key's version is a delete marker now.
-                Some(405) => MirrorFault::new(FaultKind::Gone, "it has changed"),
-                _ => self.fault(error),
-            })?;
-        let is_listed = version.id != NULL_ID
-            || text(reply.headers(), "etag").trim_matches('"') == version.etag;
-        if is_listed { Ok(reply) } else { Err(MirrorFault::new(FaultKind::Gone, "it has changed")) }
+    async fn get(&self, request: S3Request) -> MirrorResult<Response<ReplyBody>> {
+        let reply = request.header("x-amz-checksum-mode", "ENABLED").open().await;
+        reply.map_err(|error| self.read_fault(error))
     }
 
-    async fn details(
+    /// The refusal of a HEAD has no body, so a GET of one byte fetches the cause of a 400.
+    async fn head(&self, request: impl Fn(Method) -> S3Request) -> Result<HeaderMap, S3Error> {
+        match request(Method::HEAD).header("x-amz-checksum-mode", "ENABLED").send().await {
+            Err(error) if error.status() == Some(400) => {
+                let told = request(Method::GET).header("range", "bytes=0-0").open().await.err();
+                Err(told.filter(|it| it.status() != Some(416)).unwrap_or(error))
+            }
+            reply => reply.map(|it| it.headers),
+        }
+    }
+
+    async fn headers(&self, at: &KeyAddress, version: &ListedVersion) -> MirrorResult<HeaderMap> {
+        let headers = self.head(|method| self.listed(method, at, version)).await;
+        headers.map_err(|error| self.read_fault(error))
+    }
+
+    pub(super) async fn served_etag(
         &self,
         at: &KeyAddress,
         version: &ListedVersion,
-        headers: &HeaderMap,
-    ) -> MirrorResult<VersionDetails> {
-        let details = VersionDetails::of(
-            headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())),
-        );
-        let count: usize = text(headers, "x-amz-tagging-count").parse().unwrap_or(0);
-        let tags = match version.details.as_ref().map(|it| &it.tags) {
-            Some(listed) if count == 0 || listed.len() == count => listed.clone(),
-            None if count == 0 => BTreeMap::new(),
-            _ => {
-                let document: ElementList = self
-                    .fetch(self.version(Method::GET, at, &version.id).query("tagging", ""))
-                    .await?;
-                document.tag_set.all.into_iter().map(|it| (it.name, it.value)).collect()
-            }
+    ) -> MirrorResult<String> {
+        let headers = self.headers(at, version).await?;
+        let is_listed = len_of(&headers) == Some(version.size);
+        is_listed.then(|| etag_of(&headers).to_owned()).ok_or_else(changed)
+    }
+
+    fn setting_in(&self, body: Bytes) -> Observed<Bytes> {
+        let is_whole = || {
+            serde_json::from_slice::<IgnoredAny>(&body).is_ok()
+                || parse_xml::<IgnoredAny>(&body).is_ok()
         };
-        Ok(VersionDetails { tags, ..details })
+        match root_element(&body).as_deref() {
+            // A server may list the bucket when it does not know the parameter.
+            Some("ListBucketResult") => Observed::Absent,
+            None if body.is_empty() => Observed::Absent,
+            root if root != Some("html") && is_whole() => Observed::Present(body),
+            _ => Observed::Unknown(format!("{} sends no readable document", self.side)),
+        }
+    }
+
+    async fn look_for(&self, at: &KeyAddress, id: Option<&str>) -> MirrorResult<Option<()>> {
+        let has_versions = self.bucket_facts(&at.bucket).listing == ListingKind::Versions;
+        let id = match id {
+            // A server without versions may ignore an id, and answer for the current object.
+            Some(NULL_ID) if !has_versions => None,
+            Some(_) if !has_versions && self.kind == StoreKind::S3 => return Ok(None),
+            other => other,
+        };
+        let request = |method| match id {
+            Some(id) => self.object(method, at).query("versionId", id),
+            None => self.object(method, at),
+        };
+        let Err(error) = self.head(request).await else { return Ok(Some(())) };
+        let is_foreign_id = id.is_some_and(|id| id != NULL_ID)
+            && error.to_string().to_lowercase().contains("version");
+        match error.status() {
+            Some(404) => Ok(None),
+            Some(400) if is_foreign_id => Ok(None),
+            // It is a delete marker.
+            Some(405) if id.is_some() => Ok(Some(())),
+            _ => Err(self.fault(error)),
+        }
     }
 }
 
@@ -266,19 +349,35 @@ impl ObjectStore for ServerStore {
     }
 
     async fn buckets(&self) -> MirrorResult<Vec<String>> {
-        let (mut names, mut request) = (Vec::new(), self.root.server(Method::GET, "/"));
-        loop {
-            let page: ElementList = self.fetch(request).await?;
-            let is_new = page.buckets.all.first().is_some_and(|it| !names.contains(&it.name));
-            names.extend(page.buckets.all.into_iter().map(|it| it.name).filter(|_| is_new));
-            if page.continuation_token.is_empty() || !is_new {
-                return Ok(names);
-            }
-            request = self
-                .root
-                .server(Method::GET, "/")
-                .query("continuation-token", &page.continuation_token);
+        self.root.list_buckets().await.map_err(|error| self.fault(error))
+    }
+
+    fn as_server(&self) -> Option<&ServerStore> {
+        Some(self)
+    }
+
+    /// MinIO omits the keys of a weak erasure set from its listings, without an error. Other servers fail the listing.
+    async fn health(&self) -> MirrorResult<()> {
+        if !self.has_health_routes {
+            return Ok(());
         }
+        // MinIO's quorum for reads may lack the drives that took a write.
+        let route = if self.kind == StoreKind::Undercroft { "cluster/read" } else { "cluster" };
+        let request = || get_health(&self.outbound, &self.origin, route, self.side);
+        let status = retry(&*self.clock, request).await?.status;
+        if status.is_success() {
+            return Ok(());
+        }
+        let message = format!(
+            "{} is not healthy (/minio/health/{route} answers {}), so its listings may lack objects: bring its drives back",
+            self.side,
+            status.as_u16()
+        );
+        Err(MirrorFault::new(FaultKind::Refused, message))
+    }
+
+    async fn holds(&self, at: &KeyAddress, id: Option<&str>) -> Observed<()> {
+        retry(&*self.clock, || self.look_for(at, id)).await.map_err(|fault| fault.message).into()
     }
 
     async fn require(&self, at: &KeyAddress) -> MirrorResult<()> {
@@ -292,8 +391,8 @@ impl ObjectStore for ServerStore {
         self.send(|| request().query("prefix", &at.key)).await.map(drop)
     }
 
-    fn list(self: Arc<Self>, from: KeyAddress) -> BoxStream<'static, MirrorResult<ListedKey>> {
-        listing::keys(self, from)
+    fn list(self: Arc<Self>, from: KeyAddress) -> BoxStream<'static, MirrorResult<ListedEntry>> {
+        listing::entries(self, from)
     }
 
     async fn describe(
@@ -301,10 +400,9 @@ impl ObjectStore for ServerStore {
         at: &KeyAddress,
         version: &ListedVersion,
     ) -> MirrorResult<VersionDetails> {
-        let (head, body) =
-            self.open(self.version(Method::HEAD, at, &version.id), version).await?.into_parts();
-        drop(body.read_all(0).await);
-        self.details(at, version, &head.headers).await
+        let headers = self.headers(at, version).await?;
+        require_listed(&headers, version)?;
+        self.details(at, version, &headers).await
     }
 
     async fn read(
@@ -313,13 +411,25 @@ impl ObjectStore for ServerStore {
         version: &ListedVersion,
         range: Option<Range<u64>>,
     ) -> MirrorResult<(VersionDetails, ByteStream)> {
-        let (mut request, mut len) = (self.version(Method::GET, at, &version.id), version.size);
-        if let Some(Range { start, end }) = range {
-            (request, len) =
-                (request.header("range", format!("bytes={start}-{}", end - 1)), end - start);
+        let len = range.as_ref().map_or(version.size, |it| it.end - it.start);
+        let request = || {
+            let request = self.listed(Method::GET, at, version);
+            match &range {
+                Some(it) => request.header("range", format!("bytes={}-{}", it.start, it.end - 1)),
+                None => request,
+            }
+        };
+        let mut reply = self.get(request()).await?;
+        if len_of(reply.headers()) != Some(len) {
+            // GCS unpacks a gzip object unless the client accepts gzip. A proxy may pack any object if it does.
+            let stored = self.get(request().header("accept-encoding", "gzip")).await?;
+            if len_of(stored.headers()) == Some(len) {
+                reply = stored;
+            }
         }
-        let (head, body) = self.open(request, version).await?.into_parts();
-        if head.headers.get(header::CONTENT_LENGTH).is_some_and(|it| *it != len.to_string()) {
+        let (head, body) = reply.into_parts();
+        require_listed(&head.headers, version)?;
+        if len_of(&head.headers).is_some_and(|it| it != len) {
             return Err(MirrorFault::new(
                 FaultKind::Refused,
                 format!("{} sends another length than it lists", self.side),
@@ -330,7 +440,7 @@ impl ObjectStore for ServerStore {
         } else {
             VersionDetails::default()
         };
-        let side = self.side;
+        let side = self.side.name();
         let bytes = stream::try_unfold(body, move |mut body| async move {
             let piece = body
                 .next_chunk()
@@ -347,44 +457,35 @@ impl ObjectStore for ServerStore {
         version: &ListedVersion,
         index: usize,
     ) -> MirrorResult<Option<SourcePart>> {
-        let request = self
-            .version(Method::HEAD, at, &version.id)
-            .query("partNumber", &(index + 1).to_string());
-        let (head, body) = match self.open(request, version).await {
-            Ok(reply) => reply.into_parts(),
+        let request =
+            self.listed(Method::HEAD, at, version).query("partNumber", &(index + 1).to_string());
+        let headers = match self.send_once(request.header("x-amz-checksum-mode", "ENABLED")).await {
+            Ok(reply) => reply.headers,
             Err(fault) if fault.kind == FaultKind::Passing => return Err(fault),
             Err(_) => return Ok(None),
         };
-        drop(body.read_all(0).await);
-        let checksum = VersionDetails::of(
-            head.headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())),
-        )
-        .checksum;
-        Ok(text(&head.headers, "content-length")
-            .parse()
-            .ok()
-            .map(|len| SourcePart { len, checksum }))
+        let checksum = VersionDetails::of_reply(&headers).checksum;
+        Ok(len_of(&headers).map(|len| SourcePart { len, checksum }))
     }
 
-    async fn setting(&self, bucket: &str, name: &'static str) -> MirrorResult<Option<Bytes>> {
+    async fn setting(&self, bucket: &str, name: &'static str) -> MirrorResult<Observed<Bytes>> {
         let request = match name {
-            "quota" if !self.kind.takes_versions() => return Ok(None),
+            "quota" if !self.kind.takes_versions() => return Ok(Observed::Absent),
             "quota" => self.admin(Method::GET, "get-bucket-quota").query("bucket", bucket),
             _ => self.client(bucket).bucket(Method::GET).query(name, ""),
         };
-        match self.send_once(request).await {
-            // A server may list the bucket when it does not know the parameter.
-            Ok(reply) => Ok(Some(reply.body).filter(|it| {
-                !it.is_empty() && !it.windows(17).take(256).any(|it| it == b"<ListBucketResult")
-            })),
-            Err(fault)
-                if matches!(fault.kind, FaultKind::Gone | FaultKind::Unbuilt)
-                    || fault.code == "MethodNotAllowed" =>
-            {
-                Ok(None)
-            }
-            Err(fault) => Err(fault),
-        }
+        let fault = match self.send_once(request).await {
+            Ok(reply) => return Ok(self.setting_in(reply.body)),
+            Err(fault) if concerns_all(&fault) => return Err(fault),
+            Err(fault) => fault,
+        };
+        let is_absent = match fault.code.as_str() {
+            "NoSuchBucket" => self.side == StoreSide::Target,
+            "MethodNotAllowed" => true,
+            // A 404 without a code may be that of a proxy.
+            code => fault.kind == FaultKind::Unbuilt || (fault.is_gone() && !code.is_empty()),
+        };
+        Ok(if is_absent { Observed::Absent } else { Observed::Unknown(fault.message) })
     }
 
     async fn identities(&self) -> MirrorResult<Option<(IdentityExport, Option<Credentials>)>> {

@@ -1,0 +1,115 @@
+//! Listings, health, and the identity of a bucket.
+
+use super::mock::{MockServer, MockVersion, md5, object, refusal, reply};
+use super::{DELETE, PLAIN, VERIFY, mirror};
+use crate::StoreKind::{Minio, S3, Undercroft};
+
+fn versioned(versions: &[MockVersion]) -> MockServer {
+    let server = MockServer::new(S3, versions);
+    server.set(
+        "versioning",
+        "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>",
+    );
+    server
+}
+
+fn newer(key: &str, body: &str) -> MockVersion {
+    MockVersion { id: md5(body), date: "2021-01-01T00:00:00Z".to_owned(), ..object(key, body) }
+}
+
+#[tokio::test]
+async fn a_bucket_without_versioning_needs_no_listing_of_versions() {
+    let source = MockServer::new(S3, &[object("logs/a", "1"), object("logs-old/a", "2")]);
+    let target = MockServer::new(Undercroft, &[]);
+    mirror(source.place(), target.place(), PLAIN).await.assert(0, "");
+    assert_eq!(target.contents(), source.contents());
+    assert_eq!(source.count(|it| it.has("versions") || it.has("versionId")), 0);
+}
+
+#[tokio::test]
+async fn a_key_that_may_only_list_objects_copies_them_and_names_its_doubt() {
+    let source = MockServer::new(S3, &[object("a", "1")]);
+    source.habit(|it, _| {
+        (it.has("versions") || it.has("versioning")).then(|| refusal(403, "AccessDenied"))
+    });
+    let target = MockServer::new(Undercroft, &[]);
+    let outcome = mirror(source.place(), target.place(), PLAIN).await;
+    assert!(
+        outcome.code != 0 && outcome.text.contains("old versions may be missing"),
+        "{}",
+        outcome.text
+    );
+    assert_eq!(target.contents(), ["a=1"]);
+}
+
+#[tokio::test]
+async fn the_second_listing_finds_a_key_that_the_first_skips() {
+    let source =
+        versioned(&[object("a", "1"), newer("b", "3"), object("b", "2"), object("c", "4")]);
+    source.habit(|request, bucket| {
+        let mut partial = bucket.clone();
+        partial.versions.retain(|it| it.key != "b");
+        (request.has("versions") && !request.has("prefix")).then(|| partial.answer(request))
+    });
+    let target = MockServer::new(Undercroft, &[]);
+    mirror(source.place(), target.place(), PLAIN).await.assert(3, "skips keys");
+    assert_eq!(target.contents(), ["a=1", "b=3", "b=2", "c=4"]);
+}
+
+#[tokio::test]
+async fn null_versions_arrive_with_the_etag_that_the_source_serves() {
+    let source = versioned(&[object("a", "old"), newer("b", "new"), object("b", "old")]);
+    source.habit(|request, bucket| {
+        request
+            .has("versions")
+            .then(|| reply(bucket.answer(request).body.replace(&md5("old"), "f-2")))
+    });
+    let target = MockServer::new(Undercroft, &[]);
+    mirror(source.place(), target.place(), VERIFY).await.assert(0, "");
+    assert_eq!(target.contents(), ["a=old", "b=new", "b=old"]);
+}
+
+#[tokio::test]
+async fn an_old_marker_that_is_listed_first_hides_no_object() {
+    let source = versioned(&[newer("k", "live")]);
+    source.habit(|request, bucket| {
+        let marker = "<DeleteMarker><Key>k</Key><VersionId>m</VersionId><IsLatest>false</IsLatest>\
+                      <LastModified>2021-01-01T00:00:00Z</LastModified></DeleteMarker><Version>";
+        request
+            .has("versions")
+            .then(|| reply(bucket.answer(request).body.replace("<Version>", marker)))
+    });
+    let target = MockServer::new(S3, &[]);
+    mirror(source.place(), target.place(), PLAIN).await.assert(3, "no old versions");
+    assert_eq!(target.contents(), ["k=live"]);
+}
+
+#[tokio::test]
+async fn the_host_of_one_bucket_is_no_server_without_buckets() {
+    let source = MockServer::new(S3, &[]);
+    source.habit(|_, _| Some(reply("<ListBucketResult></ListBucketResult>")));
+    let target = MockServer::new(S3, &[]);
+    mirror(source.place_at(""), target.place(), PLAIN).await.assert(1, "https://HOST/BUCKET");
+}
+
+#[tokio::test]
+async fn a_minio_without_quorum_is_copied_but_causes_no_removal() {
+    let source = MockServer::new(Minio, &[object("a", "1")]);
+    source.habit(|request, _| match request.path.as_str() {
+        "/minio/health/live" => Some(reply("")),
+        "/minio/health/cluster" => Some(refusal(503, "")),
+        _ => None,
+    });
+    let target = MockServer::new(Undercroft, &[object("b", "2")]);
+    mirror(source.place(), target.place(), DELETE).await.assert(1, "not healthy");
+    assert_eq!(target.contents(), ["a=1", "b=2"]);
+}
+
+#[tokio::test]
+async fn two_addresses_of_one_bucket_overlap() {
+    let server = MockServer::new(S3, &[object("in/a", "1")]);
+    mirror(server.place_at("bucket/in"), server.place(), DELETE).await.assert(1, "overlap");
+    assert_eq!(server.contents(), ["in/a=1"]);
+    assert_eq!(server.count(|it| it.method == "POST"), server.count(|it| it.has("uploadId")));
+    mirror(server.place_at("bucket/in"), server.place_at("bucket/in2"), DELETE).await.assert(0, "");
+}
