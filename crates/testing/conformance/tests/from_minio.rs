@@ -35,6 +35,12 @@ fn a_mirror_names_what_it_cannot_carry() {
 }
 
 #[test]
+fn a_mirror_refuses_overlaps_asks_and_repairs() {
+    soak::needs!(Python);
+    pass("minio/losses_suite.py", &[]);
+}
+
+#[test]
 fn an_aged_minio_is_read_from_its_drives() {
     soak::needs!(Python, Program("minio"));
     pass("minio/drives_suite.py", &[]);

@@ -1,0 +1,127 @@
+"""The guards of `undercroft mirror` that need a real server or a terminal. Its library tests cover the others."""
+
+import os
+import pty
+import subprocess
+import unittest
+from pathlib import Path
+from typing import Any
+
+from harness.cases import main
+from harness.feeds import LIMIT_S, client, versions
+from harness.moves import BINARY, Store, mirror, named, start_mirror, undercroft
+
+
+def scramble(store: Store, key: str) -> None:
+    """Gives the copy of `key` other bytes under its date and ETag, as 0.3 did from MinIO's drives."""
+    head = store.s3.head_object(Bucket="copy", Key=key)
+    forged = {
+        "x-minio-source-replication-request": "true",
+        "x-undercroft-import": "true",
+        "x-minio-source-etag": head["ETag"],
+        "x-minio-source-mtime": head["LastModified"].isoformat(),
+    }
+
+    def forge(request: Any, **_: Any) -> None:
+        for name in [it for it in request.headers if "checksum" in it.lower()]:
+            del request.headers[name]
+        for name, value in forged.items():
+            request.headers.add_header(name, value)
+
+    forger = client("s3", store.url)
+    forger.meta.events.register("before-sign.s3.PutObject", forge)
+    forger.put_object(Bucket="copy", Key=key, Body=b"WRONG")
+
+
+class Losses(unittest.TestCase):
+    def refuse_overlaps(self, store: Store) -> None:
+        other = Store(store.url.replace("127.0.0.1", "localhost"), store.root)
+        store.s3.create_bucket(Bucket="app")
+        store.s3.put_object(Bucket="app", Key="backup/a", Body=b"good")
+        before = versions(store.s3, "app")
+        for line in (
+            "s/app/backup s/app",
+            "s/app/backup other/app",
+            "s/app other/app/new --watch",
+            "s other",
+        ):
+            child = start_mirror(*line.split(), "--delete", s=store, other=other)
+            errors = child.communicate(timeout=LIMIT_S)[1]
+            self.assertEqual(child.returncode, 1, line)
+            self.assertIn("overlap", errors)
+            self.assertEqual(versions(store.s3, "app"), before)
+        mirror("s/app/backup", "other/app/backup-2", "--delete", s=store, other=other)
+
+    def repair(self, store: Store) -> None:
+        s3 = store.s3
+        s3.create_bucket(Bucket="original")
+        for key in ("covered", "deleted", "tagged"):
+            s3.put_object(Bucket="original", Key=key, Body=b"right")
+        mirror("s/original", "s/copy", s=store)
+        scramble(store, "covered")
+        scramble(store, "tagged")
+        tags = [{"Key": "later", "Value": "yes"}]
+        s3.put_object_tagging(Bucket="copy", Key="tagged", Tagging={"TagSet": tags})
+        s3.delete_object(Bucket="copy", Key="deleted")
+        s3.put_bucket_versioning(
+            Bucket="copy", VersioningConfiguration={"Status": "Enabled"}
+        )
+        s3.put_object(Bucket="copy", Key="covered", Body=b"later")
+        without_original = mirror(
+            "s/copy", "s/no-such-bucket", "--dry-run", "--verify", code=1, s=store
+        )
+        self.assertEqual(
+            sorted(named(without_original, "failed")), ["copy/covered", "copy/tagged"]
+        )
+
+        before = versions(s3, "copy")
+        notes = named(
+            mirror("s/original", "s/copy", "--repair-only", code=1, s=store), "note"
+        )
+        self.assertEqual(versions(s3, "copy"), before)
+        for key in ("covered", "tagged"):
+            self.assertIn("repaired", notes[f"original/{key}"])
+            self.assertEqual(
+                s3.get_object(Bucket="copy", Key=key, VersionId="null")["Body"].read(),
+                b"right",
+            )
+        self.assertEqual(
+            s3.get_object(Bucket="copy", Key="covered")["Body"].read(), b"later"
+        )
+        self.assertEqual(
+            s3.get_object_tagging(Bucket="copy", Key="tagged")["TagSet"], tags
+        )
+
+    def test_overlaps_are_refused_and_a_repair_spares_later_writes(self) -> None:
+        with undercroft() as store:
+            self.refuse_overlaps(store)
+            self.repair(store)
+
+    def test_a_terminal_decides_about_a_large_share(self) -> None:
+        for folder, count in (("few", 1), ("many", 7)):
+            Path(folder).mkdir()
+            for number in range(count):
+                Path(folder, str(number)).touch()
+        for answer, code, left in ((b"no\n", 1, 7), (b"yes\n", 0, 1)):
+            keyboard, terminal = pty.openpty()
+            os.write(keyboard, answer)
+            command = [BINARY, "mirror", "./few", "./many", "--delete"]
+            shown = b""
+            with subprocess.Popen(
+                command, stdin=terminal, stdout=terminal, stderr=terminal
+            ) as child:
+                os.close(terminal)
+                # The read fails once the program has ended.
+                with self.assertRaises(OSError):
+                    while piece := os.read(keyboard, 4096):
+                        shown += piece
+            os.close(keyboard)
+            self.assertEqual(
+                (child.returncode, len(os.listdir("many"))), (code, left), shown
+            )
+            self.assertIn(b"6 of the 7", shown)
+            self.assertEqual(shown.count(b"Removed "), 7 - left)
+
+
+if __name__ == "__main__":
+    main()
