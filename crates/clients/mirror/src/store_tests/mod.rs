@@ -10,8 +10,7 @@ mod mock;
 use std::path::Path;
 use std::sync::Arc;
 
-use outbound::{OutboundClient, OutboundOptions, ProxyRules};
-use runtime::disk::RealDisk;
+use outbound::{OutboundClient, ProxyRules, TrustedRoots};
 use runtime::{Clock, RealClock};
 
 use crate::{MirrorOptions, MirrorPlace};
@@ -34,7 +33,7 @@ const VERIFY: MirrorOptions = MirrorOptions { verifies: true, ..PLAIN };
 
 fn network() -> (OutboundClient, Arc<dyn Clock>) {
     let clock = Arc::new(RealClock::new());
-    let tls = OutboundOptions::default().tls(&RealDisk).unwrap();
+    let tls = TrustedRoots::empty().into_client().unwrap();
     (OutboundClient::unguarded(tls, ProxyRules::default(), clock.clone()), clock)
 }
 
