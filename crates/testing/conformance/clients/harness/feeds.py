@@ -37,8 +37,8 @@ def wait_for(probe: Callable[[], T], what: Callable[[], object] | str) -> T:
     return found
 
 
-def client(service: str, endpoint: str, key: Identity = ROOT) -> Any:
-    config = Config(s3={"addressing_style": "path"}, retries={"total_max_attempts": 1}, read_timeout=120)
+def client(service: str, endpoint: str, key: Identity = ROOT, attempts: int = 1) -> Any:
+    config = Config(s3={"addressing_style": "path"}, retries={"total_max_attempts": attempts}, read_timeout=120)
     secrets = {"aws_access_key_id": key.key_id, "aws_secret_access_key": key.secret}
     session = botocore.session.get_session()
     session.register_component("data_loader", MODELS)

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from botocore.exceptions import BotoCoreError, ClientError
 from harness.common import REGION
-from harness.feeds import LIMIT_S, installed, listens, running, wait_for
+from harness.feeds import LIMIT_S, client, installed, listens, running, wait_for
 from harness.moves import Store
 from harness.sigv4 import Identity
 
@@ -99,7 +99,7 @@ def seaweedfs() -> Iterator[Store]:
             "master.telemetry": "false",
             "master.peers": "none",
             "master.volumeSizeLimitMB": 256,
-            # Each bucket takes several volumes.
+            # Each bucket takes its own volumes.
             "volume.max": 500,
             "volume.minFreeSpace": 0,
             "filer.localSocket": f"{folder.name}/filer.sock",
@@ -109,10 +109,13 @@ def seaweedfs() -> Iterator[Store]:
             "s3.port.iceberg": 0,
         }
         flags = [f"-{name}={value}" for name, value in settings.items()]
-        stack.enter_context(running("weed", "-logtostderr", "server", *flags, log=str(log)))
+        growth = {"WEED_MASTER_VOLUME_GROWTH_COPY_1": "1"}
+        stack.enter_context(running("weed", "-logtostderr", "server", *flags, log=str(log), **growth))
         store = Store(f"http://127.0.0.1:{ports['s3.port']}", SEAWEED_ROOT)
         # It answers before its volume server has registered.
         wait_for(lambda: takes_writes(store), log.read_text)
+        # It may answer 500 while it makes the first volume of a bucket.
+        store.s3 = client("s3", store.url, SEAWEED_ROOT, attempts=8)
         store.s3.delete_object(Bucket="probe", Key="probe")
         store.s3.delete_bucket(Bucket="probe")
         yield store

@@ -2,7 +2,6 @@
 
 import io
 import unittest
-from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from harness.cases import main
@@ -35,8 +34,8 @@ def fill(s3: Any) -> dict[str, bytes]:
     s3.create_bucket(Bucket="first")
     # Above 8 MiB, boto3 uploads in parts with checksums, and SeaweedFS splits a single PUT.
     bodies = MANY | {name: name.encode() for name in ODD_NAMES} | {"empty": b"", "whole": data(9 * MIB)}
-    with ThreadPoolExecutor(4) as pool:
-        list(pool.map(lambda name: s3.put_object(Bucket="first", Key=name, Body=bodies[name]), bodies))
+    for name, body in bodies.items():
+        s3.put_object(Bucket="first", Key=name, Body=body)
     bodies["parts"] = data(9 * MIB, 1)
     s3.upload_fileobj(io.BytesIO(bodies["parts"]), "first", "parts", dict(HEADERS))
     return bodies
