@@ -13,7 +13,7 @@ def begin(round: Round) -> None:
     features = round.features
     refusals = round.lines["A"].refusals
     if features.target == Target.PLAIN_UNVERSIONED:
-        refusals.append(Refusal(501, "NotImplemented", lambda it: "versioning" in it.query or "versions" in it.query))
+        refusals.append(Refusal(501, "NotImplemented", lambda it: it.method == "PUT" and "versioning" in it.query))
     for bucket in round.buckets.values():
         bucket.send("PUT")
     write_past(round)
