@@ -82,6 +82,7 @@ fn listed(found: FoundVersion) -> ListedVersion {
             .unreadable
             .map(|why| unreadable(why, found.quorum == VersionQuorum::LacksDrives)),
         on_drives: Some(Arc::new(found)),
+        ..ListedVersion::default()
     }
 }
 
