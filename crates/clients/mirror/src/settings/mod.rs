@@ -22,11 +22,12 @@ use s3_client::Observed;
 use self::document::{PENDING_TAG, Setting, SettingDocument};
 use self::target::TargetBucket;
 use self::translation::SettingTranslation;
-use crate::fault::{FaultKind, MirrorFault, MirrorResult, retry};
+use crate::fault::{MirrorResult, retry};
 use crate::plan::settings::{SettingFacts, SettingStep};
 use crate::plan::{Harm, Permit};
 use crate::report::{Findings, Severity};
 use crate::run::{BucketPair, MirrorJob};
+use crate::stores::server::concerns_all;
 use crate::stores::{MirrorTarget, StoreKind};
 
 /// AWS may show the former value of a setting for some seconds.
@@ -182,7 +183,7 @@ impl BucketSettings<'_> {
         }
         let Some(permit) = permit else { return Ok(()) };
         match bucket.store_pending(&(&pending & &open), &permit).await {
-            Err(fault) if is_about_setting(&fault) => {
+            Err(fault) if !concerns_all(&fault) => {
                 self.note(
                     Severity::Left,
                     &format!("remove its tag `{PENDING_TAG}` in the target yourself: {fault}"),
@@ -293,7 +294,7 @@ impl BucketSettings<'_> {
         };
         match written {
             Ok(()) => self.read_back(bucket, setting, &source).await,
-            Err(fault) if is_about_setting(&fault) => {
+            Err(fault) if !concerns_all(&fault) => {
                 self.note(Severity::Left, &format!("its setting `{name}` was refused: {fault}"));
                 Ok(CarryOutcome::Open)
             }
@@ -348,10 +349,4 @@ impl BucketSettings<'_> {
         self.announce("it is public, as in the source, so its public access block was removed");
         bucket.put(setting, document, permit).await
     }
-}
-
-/// Whether the target has refused this one setting, and still serves the key.
-fn is_about_setting(fault: &MirrorFault) -> bool {
-    let ended_key = ["ExpiredToken", "InvalidToken", "InvalidAccessKeyId", "SignatureDoesNotMatch"];
-    fault.kind != FaultKind::Passing && !ended_key.contains(&fault.code.as_str())
 }

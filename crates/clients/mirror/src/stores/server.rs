@@ -62,7 +62,7 @@ pub(super) struct BucketFacts {
 }
 
 /// Whether a failure concerns every request, and so says nothing about the thing that was requested.
-pub(super) fn concerns_all(fault: &MirrorFault) -> bool {
+pub(crate) fn concerns_all(fault: &MirrorFault) -> bool {
     fault.kind == FaultKind::Passing || INVALID_KEY.contains(&fault.code.as_str())
 }
 
