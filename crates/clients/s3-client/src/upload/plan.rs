@@ -148,6 +148,13 @@ impl UploadPlan {
     }
 }
 
+impl UploadDescription {
+    /// Whether S3's limits allow its layout. Otherwise the uploader cuts other parts, and cannot verify [`Self::md5`].
+    pub fn keeps_layout(&self) -> bool {
+        !UploadPlan::new(self, &BTreeMap::new(), &[]).dropped.contains(&UploadFeature::Layout)
+    }
+}
+
 impl PlannedBodies {
     fn all(&self) -> &[UploadPart] {
         match self {
