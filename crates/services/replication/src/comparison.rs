@@ -11,7 +11,7 @@ use serde::Deserialize as _;
 use serde_json::Value;
 
 use crate::delivery::RuledVersion;
-use crate::link::{Evidence, SendError, TargetState};
+use crate::link::TargetState;
 use crate::rescan::ListingMark;
 use crate::sink::LinkSink;
 use crate::target::TargetKind;
@@ -95,8 +95,8 @@ impl LinkSink {
             return Ok(ComparedVersion::Skipped);
         }
         let remedy = match self.look(&version).await {
-            // 0.3 has marked versions without parking them.
-            _ if version.is_marked() => Remedy::Offer,
+            // 0.3 has marked versions without parking them. The offer clears the mark.
+            Ok(TargetState::Holds) if version.is_marked() => Remedy::Offer,
             Ok(state) => remedy_for(state, self.link.target.kind),
             Err(error) => {
                 self.prober.require_working(&self.link, &error).await?;
@@ -116,10 +116,6 @@ impl LinkSink {
             && !version.is_replica()
             && !version.found.needs_customer_key()
             && (self.link.keeps_ids() || (version.found.is_head && !version.is_marked()))
-    }
-
-    async fn look(&self, version: &RuledVersion<'_>) -> Result<TargetState, SendError> {
-        Box::pin(self.link.inspect(version.key, &version.found, Evidence::Headers)).await
     }
 
     async fn offer(&self, version: &RuledVersion<'_>) -> Result<ComparedVersion, String> {

@@ -110,6 +110,8 @@ impl LinkSink {
         };
         let outcome = if !self.link.keeps_ids() && !version.found.is_head {
             self.retry_superseded(&version, task.kind, parked).await?
+        } else if parked.cause.as_deref() == Some(DELETED) && self.stays_deleted(&version).await? {
+            DeliveryOutcome::Refused(DELETED.to_owned())
         } else if task.kind == TaskKind::Created {
             // An earlier attempt may have arrived, so this one asks first.
             self.send(&version, TaskKind::Scanned).await?
@@ -138,6 +140,16 @@ impl LinkSink {
             }
             _ => Ok(()),
         }
+    }
+
+    pub(crate) async fn look(&self, version: &RuledVersion<'_>) -> Result<TargetState, SendError> {
+        Box::pin(self.link.inspect(version.key, &version.found, Evidence::Headers)).await
+    }
+
+    /// A target forgets its deletions after some months, and a plain retry would then bring the version back.
+    async fn stays_deleted(&self, version: &RuledVersion<'_>) -> Result<bool, String> {
+        let state = self.look(version).await.map_err(|error| error.to_string())?;
+        Ok(matches!(state, TargetState::Deleted | TargetState::Missing))
     }
 
     /// A target without our ids makes each upload its current object. So a noncurrent version may go there only while
@@ -235,7 +247,7 @@ impl LinkSink {
         let RuledVersion { key, found, rule } = version;
         // New tags must not carry old bytes to the target. A copy that is already there still gets them.
         if kind == TaskKind::Changed && !version.is_covered() {
-            let state = Box::pin(self.link.inspect(key, found, Evidence::Headers)).await?;
+            let state = self.look(version).await?;
             if !matches!(state, TargetState::Stale(_)) {
                 return Ok(SendOutcome::Skipped);
             }
