@@ -16,6 +16,7 @@ mod evidence;
 mod fault;
 mod identities;
 mod key;
+mod outages;
 mod pass;
 mod plan;
 mod progress;

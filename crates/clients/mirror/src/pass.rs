@@ -214,7 +214,7 @@ impl MirrorPass {
     /// One failure counts for the whole pass: a source that has recovered may have skipped keys in the meantime.
     pub(crate) async fn check_health(&self, job: &MirrorJob) {
         if self.is_source_healthy()
-            && let Err(fault) = job.source.health().await
+            && let Err(fault) = job.outages.check(job).await
         {
             self.doubt(job, "the source is incomplete or unhealthy");
             self.findings.lock().add_once(Severity::Failed, &fault.message);

@@ -16,6 +16,7 @@ use tokio::task::JoinSet;
 use crate::content::ProvenCopies;
 use crate::fault::{FaultKind, MirrorFault, MirrorResult, retry};
 use crate::identities::carry_identities;
+use crate::outages::{self, SourceOutages};
 use crate::pass::{BucketCounts, MirrorPass, PassMode};
 use crate::plan::survey::Clearance;
 use crate::plan::{Mandate, overlaps};
@@ -82,6 +83,7 @@ pub(crate) struct MirrorJob {
     pub(crate) progress: Arc<MirrorProgress>,
     pub(crate) proven: ProvenCopies,
     pub(crate) pending_settings: PendingSettings,
+    pub(crate) outages: SourceOutages,
     pub(crate) terminal: Terminal,
     /// The rest of [`MirrorOptions::max_removals`].
     pub(crate) removals_left: Mutex<Option<u64>>,
@@ -157,11 +159,14 @@ pub async fn run(
     let target = Box::pin(to.open_target(&writer, &clock)).await?;
     let job = Arc::new(MirrorJob::new(source, target, scopes, options, clock));
     job.remarks.lock().append(remarks);
-    let mut display = JoinSet::new();
-    display.spawn(job.progress.clone().show());
-    display.spawn(job.clone().tell_troubles());
+    let mut background = JoinSet::new();
+    background.spawn(job.progress.clone().show());
+    background.spawn(job.clone().tell_troubles());
+    if job.mandate().seeks_losses() {
+        background.spawn(outages::monitor(job.clone()));
+    }
     let report = Box::pin(job.follow_and_converge(ended)).await;
-    display.shutdown().await;
+    background.shutdown().await;
     job.progress.clear();
     report
 }
@@ -197,6 +202,7 @@ impl MirrorJob {
             progress: Arc::new(MirrorProgress::new(clock.clone())),
             proven: ProvenCopies::default(),
             pending_settings: PendingSettings::default(),
+            outages: SourceOutages::default(),
             terminal: Terminal::default(),
             removals_left: Mutex::new(options.max_removals),
             remarks: Mutex::default(),
@@ -328,6 +334,7 @@ impl MirrorJob {
 
     pub(crate) async fn pass(self: &Arc<Self>, mode: PassMode) -> MirrorResult<PassOutcome> {
         let pass = Arc::new(MirrorPass::new(mode));
+        let started = self.clock.monotonic();
         // Checks of the health enclose each listing, that of the buckets too.
         pass.check_health(self).await;
         let pairs = self.pairs().await?;
@@ -370,6 +377,9 @@ impl MirrorJob {
         }
         if outcome.findings.has_stopped {
             pass.doubt(self, "a side has stopped answering");
+        }
+        if pass.first_doubt().is_none() && surveys.iter().all(|it| it.extras == 0) {
+            self.outages.forget_before(started);
         }
         let swept = Box::pin(Sweep { job: self, pass: &pass }.run(surveys)).await;
         swept.unwrap_or_else(|fault| outcome.findings.stop(&fault, ""));

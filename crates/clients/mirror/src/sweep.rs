@@ -97,6 +97,7 @@ impl Sweep<'_> {
         let survey = PassSurvey {
             buckets,
             doubt: self.pass.first_doubt(),
+            had_outage: job.outages.has_any(),
             allows_empty_source: job.options.allows_empty_source,
             removals_left: *job.removals_left.lock(),
         };

@@ -22,6 +22,8 @@ pub(crate) struct PassSurvey {
     pub(crate) buckets: Vec<BucketSurvey>,
     /// The first sign that the source is incomplete or unhealthy.
     pub(crate) doubt: Option<String>,
+    /// Set if the source was unhealthy earlier in this run, so that it may have lost what it now lacks.
+    pub(crate) had_outage: bool,
     pub(crate) allows_empty_source: bool,
     /// The rest of `--max-delete`.
     pub(crate) removals_left: Option<u64>,
@@ -61,6 +63,11 @@ impl PassSurvey {
             ));
         }
         let extras: u64 = self.buckets.iter().map(|it| it.extras).sum();
+        if self.had_outage && extras > 0 {
+            let reason = "the source was unhealthy during this run, and may have lost objects. \
+                          Make sure that it has not, before you start a new run with --delete";
+            return SurveyVerdict::Withheld(reason.to_owned());
+        }
         if let Some(left) = self.removals_left.filter(|left| extras > *left) {
             return SurveyVerdict::Withheld(format!(
                 "{extras} versions would be removed, and --max-delete allows {left}"

@@ -1,6 +1,7 @@
 //! Particular mistakes and failures, each with what the target must keep and the report must say.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::model::{LATER_MS, Mishap, Version, World, plain};
 use crate::pass::PassMode;
@@ -181,9 +182,28 @@ async fn a_watch_is_up_to_date_only_while_nothing_differs() {
     }
     assert!(world.lost.lock().is_empty());
     world.source.set_fate(|_, _| false);
-    world.source.contents.lock().remove("app/k0");
     assert!(!watch_once(&job).await.contains("up to date"));
     assert!(watch_once(&job).await.contains("up to date."));
+    assert_eq!(world.target.snapshot(), world.source.snapshot());
+}
+
+#[tokio::test]
+async fn after_an_outage_removals_wait_until_the_source_has_shown_all_objects() {
+    let world = copied();
+    let job = world.job(deleting());
+    world.source.set_fate(|mishap, _| mishap == Mishap::LosesDrives);
+    watch_once(&job).await;
+    // The source has replaced its drives by empty ones, and calls itself healthy.
+    world.source.set_fate(|_, _| false);
+    world.source.contents.lock().remove("app/k1");
+    job.clock.sleep(Duration::from_secs(3600)).await;
+    assert!(watch_once(&job).await.contains("may have lost objects"));
+    assert!(world.lost.lock().is_empty());
+
+    world.source.put("app/k1", original());
+    watch_once(&job).await;
+    world.source.contents.lock().remove("app/k0");
+    watch_once(&job).await;
     assert_eq!(world.target.snapshot(), world.source.snapshot());
 }
 

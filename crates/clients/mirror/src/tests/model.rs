@@ -82,8 +82,9 @@ pub(super) struct World {
 
 pub(super) struct Dice(SimEntropy);
 
-/// Its pauses take no time.
-struct HastyClock;
+/// Its pauses move it on at once.
+#[derive(Default)]
+struct HastyClock(Mutex<Duration>);
 
 impl Dice {
     pub(super) fn new(seed: u64) -> Self {
@@ -106,10 +107,11 @@ impl Clock for HastyClock {
     }
 
     fn monotonic(&self) -> Duration {
-        Duration::ZERO
+        *self.0.lock()
     }
 
-    async fn sleep(&self, _: Duration) {
+    async fn sleep(&self, pause: Duration) {
+        *self.0.lock() += pause;
         tokio::task::yield_now().await;
     }
 }
@@ -358,7 +360,7 @@ impl World {
             unused,
             [None, None],
             options,
-            Arc::new(HastyClock),
+            Arc::new(HastyClock::default()),
         );
         job.target_store = self.target.clone();
         job.target_kind = self.target.kind;
