@@ -191,7 +191,7 @@ fn report(job: &MirrorJob, result: &ImportResult, mode: ImportMode, findings: &m
         let refusal = refusal.as_ref().filter(|_| severity == Severity::Differs);
         for (kind, problems) in entries {
             for ImportProblem { name, message } in problems {
-                let cause = refusal.map_or_else(|| message.clone(), |it| it.explain(message));
+                let cause = refusal.map_or_else(|| message.clone(), |it| it.explain_state(message));
                 findings.add(severity, &cause, &shown(kind, name));
             }
         }

@@ -78,6 +78,21 @@ impl<'a, T: PartialEq> SettingFacts<'a, T> {
     }
 }
 
+impl Refusal {
+    /// As [`Self::explain`], for a difference that may be a removal in the target.
+    pub(crate) fn explain_state(&self, difference: &str) -> String {
+        match self {
+            Self::NeedsDelete => {
+                format!("{difference}; without --delete, the target's state is kept")
+            }
+            Self::Withheld(reason) => {
+                format!("{difference}; the target's state is kept, because {reason}")
+            }
+            _ => difference.to_owned(),
+        }
+    }
+}
+
 /// The target remembers its imports, so it decides about each identity itself, within this mode.
 pub(crate) fn import_mode(mandate: &Mandate) -> ImportMode {
     if mandate.allows_losses() {

@@ -274,7 +274,7 @@ impl BucketSettings<'_> {
             SettingStep::Keep { difference, refusal } => {
                 self.note(
                     Severity::Differs,
-                    &refusal.explain(&format!("its setting `{name}` {difference}")),
+                    &refusal.explain_state(&format!("its setting `{name}` {difference}")),
                 );
                 return Ok(CarryOutcome::Settled);
             }

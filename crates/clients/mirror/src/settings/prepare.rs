@@ -108,6 +108,9 @@ impl BucketSettings<'_> {
                 Some(Ok(_))
             );
         if is_new {
+            let cause =
+                "it was empty in the target, so it gets the source's settings that it lacks";
+            self.job.remark(Severity::Note, cause, &self.pair.name());
             let chosen = [Setting::PublicAccessBlock, Setting::Versioning];
             pending.extend(Setting::ALL.into_iter().filter(|it| !chosen.contains(it)));
         }

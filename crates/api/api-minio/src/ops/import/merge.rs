@@ -27,8 +27,8 @@ pub(super) enum EntryStep {
 }
 
 pub(super) const EXTENDED: &str = "it has inline policies or a boundary that only the target has";
-const CHANGED: &str = "the target has a change of its own";
-const REMOVED: &str = "the target has removed it, which is a change of its own";
+const CHANGED: &str = "it was changed in the target";
+const REMOVED: &str = "it was removed from the target";
 const MAYBE_REMOVED: &str =
     "it may have been removed from the target since an import by version 0.3";
 const UNRELATED: &str = "the target has it in another state, which no known import has set";

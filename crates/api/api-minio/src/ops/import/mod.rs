@@ -154,7 +154,7 @@ impl IdentityImport<'_> {
                     self.kept.insert(entry.clone(), reason);
                     return Ok(());
                 }
-                let was_here = stored.is_some() || self.fingerprint(entry).is_some();
+                let was_here = stored.is_some() || self.marks.contains_key(entry);
                 if self.mode != ImportMode::Compare {
                     Box::pin(self.write(entry, &state)).await?;
                 }

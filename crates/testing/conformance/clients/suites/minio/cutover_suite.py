@@ -12,7 +12,7 @@ from harness.cases import main
 from harness.feeds import client, wait_for
 from harness.identity_export import archive
 from harness.moves import MINIO_ROOT, Store, allow, code_of, key, minio, mirror, named, report_of, start_mirror, undercroft
-from harness.sigv4 import Request, Wire
+from harness.sigv4 import Identity, Request, Response, Wire
 
 GUIDE = Path(__file__).resolve().parents[6] / "docs/start/from-minio.md"
 SECRET = "not-a-secret"
@@ -27,18 +27,22 @@ def readers(*names: str) -> dict[str, Any]:
     return {"users": dict.fromkeys(names, USER), "user_mappings": {name: {"policy": "readonly"} for name in names}}
 
 
-def admin(store: Store, method: str, target: str, body: bytes = b"") -> Any:
-    route, _, query = target.partition("?")
+def ask(store: Store, signer: Identity, method: str, target: str, body: bytes = b"") -> Response:
+    path, _, query = target.partition("?")
     host = store.url.removeprefix("http://")
-    request = Request(method, f"/minio/admin/v3/{route}", urllib.parse.parse_qsl(query), {}, body, host=host)
-    reply = Wire(host).ask(request.sign(store.root))
+    request = Request(method, path, urllib.parse.parse_qsl(query), {}, body, host=host)
+    with Wire(host) as wire:
+        return wire.ask(request.sign(signer))
+
+
+def admin(store: Store, method: str, target: str, body: bytes = b"") -> Any:
+    reply = ask(store, store.root, method, f"/minio/admin/v3/{target}", body)
     assert reply.status < 300, reply
     return json.loads(reply.body or "null")
 
 
 def reads(store: Store, name: str, secret: str = SECRET, path: str = "/app/k") -> bool:
-    host = store.url.removeprefix("http://")
-    status = Wire(host).ask(Request("GET", path, (), {}, b"", host=host).sign(key(name, secret))).status
+    status = ask(store, key(name, secret), "GET", path).status
     assert status in (200, 403), status
     return status == 200
 
@@ -143,7 +147,8 @@ class Imports(unittest.TestCase):
             self.assertEqual([it["name"] for it in result["failed"]["users"]], ["removed"])
             self.assertFalse(reads(new, "removed"))
         self.assertTrue(reads(new, "joined"))
-        admin(new, "PUT", "import-iam-v2", archive(**readers("removed")))
+        restored = admin(new, "PUT", "import-iam-v2", archive(**readers("removed")))
+        self.assertEqual(restored["replaced"], {"users": ["removed"]})
         self.assertTrue(reads(new, "removed"), "mc restores an export")
 
     def spare_a_namesake(self, new: Store) -> None:
