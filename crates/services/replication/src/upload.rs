@@ -94,11 +94,18 @@ fn describe(object: &Object, parts: &[PartInfo], kind: TargetKind) -> UploadDesc
     };
     let has_md5 =
         parts.is_empty() && object.etag.parts == 0 && !object.replication.has_foreign_etag;
+    let parts = Vec::from_iter(parts.iter().map(describe_part));
+    // MinIO computes no checksum that a part does not declare. It keeps the source's ETag with a single PUT too.
+    let needs_put = kind == TargetKind::Minio
+        && object.len <= types::limits::PUT_MAX_BYTES
+        && object.checksum.as_ref().is_some_and(|it| it.kind == ChecksumKind::FullObject)
+        && parts.iter().any(|part| part.checksum.is_none());
     UploadDescription {
         len: object.len,
-        layout: match parts {
-            [] => UploadLayout::Whole,
-            _ => UploadLayout::Parts(parts.iter().map(describe_part).collect()),
+        layout: if parts.is_empty() || needs_put {
+            UploadLayout::Whole
+        } else {
+            UploadLayout::Parts(parts)
         },
         md5: has_md5.then_some(object.etag.md5),
         checksum: object.checksum.as_ref().map(|it| UploadChecksum {
