@@ -110,8 +110,9 @@ impl ServerStore {
         version: &ListedVersion,
         name: &'static str,
     ) -> MirrorResult<Option<String>> {
-        // The body stays unread: a server that does not know the parameter sends the object.
-        let reply = self.listed(Method::GET, at, version).query(name, "").open().await;
+        // A server that does not know the parameter sends the object. It stays unread, and need not be unpacked.
+        let request = self.listed(Method::GET, at, version).query(name, "");
+        let reply = request.header("accept-encoding", "gzip").open().await;
         let Err(error) = reply else { return Ok(None) };
         let is_denied = matches!(error.status(), Some(401 | 403));
         let fault = self.fault(error);

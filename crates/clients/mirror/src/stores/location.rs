@@ -88,7 +88,8 @@ async fn is_one_bucket(
     is_dry: bool,
 ) -> MirrorResult<bool> {
     let has_one_name = from.bucket == to.bucket;
-    let has_one_address = has_one_name && source.origin == target.origin;
+    let is_one_process = source.process_id.is_some() && source.process_id == target.process_id;
+    let has_one_address = has_one_name && (is_one_process || source.origin == target.origin);
     if has_one_address && source.credentials.access_key_id == target.credentials.access_key_id {
         return Ok(true);
     }

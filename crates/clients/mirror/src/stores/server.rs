@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt as _};
-use http::{HeaderMap, Method, Response};
+use http::{HeaderMap, HeaderValue, Method, Response};
 use minio_forms::ADMIN_PATH;
 use minio_forms::identities::{EXPORT_MAX_BYTES, IdentityExport};
 use outbound::{CallLimits, HttpReply, OutboundClient, ReplyBody};
@@ -45,6 +45,8 @@ pub(crate) struct ServerStore {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) credentials: Credentials,
     pub(super) origin: String,
+    /// The random name of an Undercroft's process.
+    pub(super) process_id: Option<HeaderValue>,
     has_health_routes: bool,
     outbound: OutboundClient,
     root: BucketClient,
@@ -138,6 +140,11 @@ impl ServerStore {
             clock: clock.clone(),
             credentials,
             origin,
+            process_id: live
+                .headers
+                .get("x-amz-id-2")
+                .filter(|_| kind == StoreKind::Undercroft)
+                .cloned(),
             has_health_routes,
             outbound: client.clone(),
             root,
