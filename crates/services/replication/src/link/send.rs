@@ -5,7 +5,7 @@ use http::Method;
 use object_records::object::Object;
 use object_records::replica::ReplicaState;
 use object_records::version::{Version, VersionName};
-use objects::{ExportedVersion, ObjectLock};
+use objects::{ExportedVersion, ObjectLock, VersionStamp};
 use s3_client::{S3Error, UploadFeature, UploadReceipt, VersionQuery};
 
 use super::inspect::{HeadAnswer, ITS_TAGS};
@@ -78,10 +78,15 @@ impl ObjectDelivery<'_> {
         let must_ask = reason != SendReason::Created
             || (link.keeps_ids()
                 && (object.len > UNASKED_MAX_BYTES || version.name() == VersionName::Null));
-        if must_ask
-            && let Some(outcome) = Box::pin(self.settle(link.look_for(key, version).await?)).await?
-        {
-            return Ok(outcome);
+        if must_ask {
+            // The reason for an absence costs the target more reads, which would slow the first copy of small objects.
+            let wants_reason =
+                object.len > UNASKED_MAX_BYTES || object.replication.failed_slots != 0;
+            let stamp = wants_reason.then(|| VersionStamp::of(version));
+            let answer = link.look(key, version.name(), stamp).await?;
+            if let Some(outcome) = Box::pin(self.settle(answer)).await? {
+                return Ok(outcome);
+            }
         }
         let receipt = match Box::pin(link.upload(key, version, object, rule, reason)).await {
             Ok(Some(receipt)) => receipt,
