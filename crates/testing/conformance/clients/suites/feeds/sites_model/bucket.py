@@ -11,6 +11,7 @@ from xml.etree import ElementTree
 
 from harness import sigv4
 
+from .connections import connection
 from .site import Site
 
 NOTE = "x-amz-meta-note"
@@ -64,7 +65,12 @@ class Bucket:
         request = sigv4.Request(method, path, pairs, headers, body, host=self.site.host)
         if method == "PUT":
             request.headers["content-md5"] = base64.b64encode(hashlib.md5(body).digest()).decode()
-        return sigv4.ask(self.site.host, request.sign(self.identity))
+        with connection(self.site.host) as wire:
+            answer = wire.ask(request.sign(self.identity))
+            # A server that refuses a body may close the connection.
+            if body and answer.status >= 300:
+                wire.close()
+        return answer
 
     def send(
         self, method: str, key: str = "", body: bytes = b"", headers: Mapping[str, str] | None = None, **query: str

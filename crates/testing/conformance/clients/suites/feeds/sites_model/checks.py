@@ -11,15 +11,21 @@ from .round import Round
 
 
 def await_link(round: Round, site: str) -> Any:
-    """Waits until the link has sent or named each change, and returns its state."""
+    """Waits until the link has sent or named each change. The bound is on its standstill, not on the machine's speed."""
+    seen = set()
 
-    def ended() -> Any:
+    def advanced() -> Any:
         link = round.link(site)
-        expect(link["state"] == "current", f"3: the link of {site} does not end: {link}")
-        assert link["last_failure"] or not link["failed"], f"3: a failure has no name: {link}"
+        progress = (link["pending"], link["scanned"])
+        expect(link["state"] == "current" or progress not in seen, f"3: the link of {site} does not end: {link}")
+        seen.add(progress)
         return link
 
-    return eventually(ended)
+    link = eventually(advanced)
+    while link["state"] != "current":
+        link = eventually(advanced)
+    assert link["last_failure"] or not link["failed"], f"3: a failure has no name: {link}"
+    return link
 
 
 def settle(round: Round) -> None:

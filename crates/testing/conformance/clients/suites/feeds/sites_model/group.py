@@ -43,13 +43,15 @@ class Group:
         """A round that fails drops out, and the others go on."""
 
         def act(round: Round) -> None:
+            for line in round.lines.values():
+                line.awake.set()
             try:
                 for action in actions:
                     action(round)
             except Exception:
                 round.failure = traceback.format_exc()
-                for line in round.lines.values():
-                    line.is_cut = True
+            for line in round.lines.values():
+                line.awake.clear()
 
         with ThreadPoolExecutor(len(self.rounds)) as pool:
             pool.map(act, [it for it in self.rounds if not it.failure])

@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from harness import sigv4
 
+from .connections import connection
 from .site import Site
 
 
@@ -42,12 +43,16 @@ class Line(socketserver.ThreadingTCPServer):
         self.answers_to_lose = 0
         self.refusals: list[Refusal] = []
         self.written_keys: set[str] = set()
+        # Reads wait while this is clear, so that the probes and retries of a resting round cost no processor time.
+        self.awake = threading.Event()
+        self.awake.set()
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def heal(self) -> None:
         self.is_cut = False
 
     def close(self) -> None:
+        self.awake.set()
         self.shutdown()
         self.server_close()
 
@@ -65,6 +70,9 @@ class Line(socketserver.ThreadingTCPServer):
 
     def _answer(self, message: Message) -> sigv4.Response | None:
         """`None` ends the connection."""
+        is_read = message.method in ("GET", "HEAD")
+        if is_read:
+            self.awake.wait()
         host = self.target.host
         if self.is_cut or not host:
             return None
@@ -72,12 +80,14 @@ class Line(socketserver.ThreadingTCPServer):
             if refusal.applies(message):
                 body = f"<Error><Code>{refusal.code}</Code><Message>The line refuses this.</Message></Error>"
                 return sigv4.Response(refusal.status, {"content-type": "application/xml"}, body.encode())
-        with sigv4.Wire(host) as wire:
+        with connection(host) as wire:
             # The target may refuse before the end of the body.
             with contextlib.suppress(ConnectionError):
                 wire.send(message.raw)
             answer = wire.answer(message.method)
-        if message.method not in ("GET", "HEAD"):
+            if not is_read and answer.status >= 300:
+                wire.close()
+        if not is_read:
             self.written_keys.add(message.key)
             if self.answers_to_lose > 0:
                 self.answers_to_lose -= 1

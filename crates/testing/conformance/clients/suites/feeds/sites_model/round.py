@@ -126,7 +126,7 @@ class Round:
         self.ledger.resync(site)
 
     def link(self, site: str) -> Any:
-        return next((it for it in self.sites[site].admin("GET", "/v1/replication") if it["bucket"] == self.name), None)
+        return next((it for it in self.sites[site].links() if it["bucket"] == self.name), None)
 
     def _record(self, site: str, key: str, answer: sigv4.Response, content: Content | None) -> Version:
         etag = element(answer, "ETag") if answer.body else answer.headers.get("etag")

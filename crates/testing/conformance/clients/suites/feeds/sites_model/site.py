@@ -1,6 +1,7 @@
 """One site: a server of one machine, and its admin API."""
 
 import json
+import threading
 import time
 from pathlib import Path
 from typing import Any
@@ -11,8 +12,9 @@ from suites.operate.operator_model.machine import ADDRESS, Machine, eventually, 
 from .features import Servers
 
 SHORT_FEED_ENTRIES = 100
-SHORT_DAY_S = 1
-COMPARISON_PAUSE_S = 10
+SHORT_DAY_S = 2
+LINKS_PAUSE_S = 0.3
+COMPARISON_PAUSE_S = 20
 ADMIN_TOKEN = "the-admin-token-of-the-model-of-two-sites"
 
 
@@ -24,6 +26,9 @@ class Site(Machine):
         # `None` while the server is down, because another server may then take its port.
         self.host: str | None = None
         self.admin_host = ""
+        self._links: Any = []
+        self._links_asked_at = 0.0
+        self._links_lock = threading.Lock()
         self.environment["UNDERCROFT_ADMIN_TOKEN"] = ADMIN_TOKEN
         self._choose_database("first")
         # The model also runs version 0.3, which has neither `--small-feeds` nor the comparison.
@@ -79,10 +84,17 @@ class Site(Machine):
         assert answer.status < 300, f"{self.name}: {method} {path}: {answer.status} {answer.body!r}"
         return json.loads(answer.body or "null")
 
-    def apply_lifecycle(self) -> None:
-        """Returns after a scan of all buckets. With short days, rules of one day are due by then."""
-        if self.servers.has_short_days:
-            time.sleep(1.5 * SHORT_DAY_S)
+    def links(self) -> Any:
+        """Rounds that wait together share one request, which begins after their calls."""
+        called_at = time.monotonic()
+        with self._links_lock:
+            if self._links_asked_at <= called_at:
+                time.sleep(max(0, self._links_asked_at + LINKS_PAUSE_S - time.monotonic()))
+                self._links_asked_at = time.monotonic()
+                self._links = self.admin("GET", "/v1/replication")
+            return self._links
+
+    def scan_for_expiry(self) -> None:
         steps = self._lifecycle_worker()["steps"]
         self.admin("POST", "/workers/lifecycle/run")
 

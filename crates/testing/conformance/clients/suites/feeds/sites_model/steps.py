@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable
 
 from harness import sigv4
+from suites.operate.operator_model.machine import eventually, expect
 
 from . import checks
 from .features import TAGS, Features, Past
@@ -28,6 +29,7 @@ RULES = f"""<LifecycleConfiguration>
 </Rule>
 <Rule><ID>markers</ID><Status>Enabled</Status><Filter/>
   <Expiration><ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker></Expiration>
+  <AbortIncompleteMultipartUpload><DaysAfterInitiation>1</DaysAfterInitiation></AbortIncompleteMultipartUpload>
 </Rule>
 </LifecycleConfiguration>"""
 
@@ -137,17 +139,24 @@ def overflow_feed(round: Round) -> None:
     round.lines[site].is_cut = True
     for step in (put, remove, tag, mark):
         step(round)
-    for _ in range(SHORT_FEED_ENTRIES + 10):
-        round.put(site, round.new_key("many"), round.content())
+    version = round.put(site, round.new_key("retagged"), round.content())
+    for number in range(SHORT_FEED_ENTRIES + 10):
+        round.tag(site, version, str(number))
     give_a_chance(lambda: round.link(site)["dropped"])
 
 
 def apply_rules(round: Round, site: str) -> None:
     round.note(f"  {site} applies its lifecycle rules")
     round.ledger.expire(site)
-    round.buckets[site].configure("lifecycle", RULES)
-    round.sites[site].apply_lifecycle()
-    round.buckets[site].send("DELETE", lifecycle="")
+    bucket = round.buckets[site]
+    bucket.configure("lifecycle", RULES)
+    if bucket.site.servers.has_short_days:
+        # The abort of this upload shows that a day has passed, and a scan after it.
+        bucket.send("POST", "hourglass", uploads="")
+        eventually(lambda: expect(b"<Upload>" not in bucket.send("GET", uploads="").body, "3: lifecycle does not run"))
+    else:
+        bucket.site.scan_for_expiry()
+    bucket.send("DELETE", lifecycle="")
 
 
 def expire(round: Round) -> None:
