@@ -46,6 +46,10 @@ impl VersionCopy<'_> {
             MirrorTarget::Folder(folder) => {
                 retry(clock, || Box::pin(self.write_file(folder))).await
             }
+            MirrorTarget::Server(server) if server.confuses(&self.pair.to.key) => {
+                let message = "the target would change the slashes or dots in its key, and so overwrite another object";
+                Err(MirrorFault::new(FaultKind::Impossible, message))
+            }
             MirrorTarget::Server(server) if self.version.is_marker => {
                 let request = || {
                     self.begin(server, Method::DELETE).header("x-minio-source-deletemarker", "true")

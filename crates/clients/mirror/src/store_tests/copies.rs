@@ -177,3 +177,18 @@ async fn metadata_is_written_as_stored_and_a_small_object_costs_two_requests() {
     assert_eq!(target.header("x-amz-meta-n").as_deref(), Some("語"));
     assert_eq!([source, target].map(|server| server.count(|it| it.key == "k")), [1, 1]);
 }
+
+#[tokio::test]
+async fn a_key_that_the_target_takes_for_another_is_not_written() {
+    let source = MockServer::new(S3, &[object("a//b", "1"), object("a/b", "2")]);
+    let target = MockServer::new(S3, &[]);
+    target.habit(|request, bucket| {
+        let mut folded = request.clone();
+        folded.key = folded.key.replace("//", "/");
+        let mut answer = bucket.answer(&folded);
+        answer.headers.insert("server".to_owned(), "SeaweedFS 4.18".to_owned());
+        Some(answer)
+    });
+    mirror(source.place(), target.place(), PLAIN).await.assert(3, "slashes");
+    assert_eq!(target.contents(), ["a/b=2"]);
+}

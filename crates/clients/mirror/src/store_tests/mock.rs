@@ -35,7 +35,7 @@ impl MockRequest {
 
 pub(super) struct MockReply {
     status: u16,
-    headers: Fields,
+    pub(super) headers: Fields,
     pub(super) body: String,
 }
 

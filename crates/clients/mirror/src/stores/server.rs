@@ -47,6 +47,7 @@ pub(crate) struct ServerStore {
     pub(super) origin: String,
     /// The random name of an Undercroft's process.
     pub(super) process_id: Option<HeaderValue>,
+    is_seaweed: bool,
     has_health_routes: bool,
     outbound: OutboundClient,
     root: BucketClient,
@@ -145,6 +146,7 @@ impl ServerStore {
                 .get("x-amz-id-2")
                 .filter(|_| kind == StoreKind::Undercroft)
                 .cloned(),
+            is_seaweed: text(&live.headers, "server").starts_with("SeaweedFS"),
             has_health_routes,
             outbound: client.clone(),
             root,
@@ -185,6 +187,12 @@ impl ServerStore {
             (_, Some(root)) if root.starts_with("List") => Ok(()),
             _ => Err(self.fault(S3Error::Malformed)),
         }
+    }
+
+    /// Whether a request for `key` would reach another key: SeaweedFS takes `a//b`, `a\b` and `c/../a/b` for `a/b`.
+    pub(crate) fn confuses(&self, key: &str) -> bool {
+        let is_folded = |name: &str| matches!(name, "" | "." | "..") || name.contains('\\');
+        self.is_seaweed && key.split_terminator('/').any(is_folded)
     }
 
     pub(super) fn bucket_facts(&self, bucket: &Arc<str>) -> BucketFacts {
@@ -321,6 +329,9 @@ impl ServerStore {
     }
 
     async fn look_for(&self, at: &KeyAddress, id: Option<&str>) -> MirrorResult<Option<()>> {
+        if self.side == StoreSide::Target && self.confuses(&at.key) {
+            return Ok(None);
+        }
         let has_versions = self.bucket_facts(&at.bucket).listing == ListingKind::Versions;
         let id = match id {
             // A server without versions may ignore an id, and answer for the current object.
