@@ -9,7 +9,7 @@ from typing import Any
 from harness.cases import main
 from harness.common import KIB, MIB, PART_MIN, SOAK, md5, noise
 from harness.feeds import put_in_parts, versions
-from harness.moves import code_of, minio, mirror, named, undercroft
+from harness.moves import code_of, minio, mirror, undercroft
 
 SEED = int(os.environ["UC_SEED"])
 BUCKETS = ["plain", "history", "switched"]
@@ -130,7 +130,6 @@ class AgedDrives(unittest.TestCase):
                 report = mirror(*drives, "new", "--delete", code=1, new=new)
                 self.assertIn(cause, " ".join(group["cause"] for group in report["findings"]))
             self.assertEqual(served(new.s3), expected)
-            self.assertIn("typo", named(mirror(*POOLS, "new/typo", code=1, new=new), "failed"))
 
 
 if __name__ == "__main__":

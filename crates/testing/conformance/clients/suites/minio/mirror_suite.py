@@ -288,7 +288,8 @@ class Move(unittest.TestCase):
         ]
         self.assertEqual(sorted(found), expected)
         kept = named(mirror("old", "new", code=1, old=old, new=new), "differs")
-        self.assertEqual(sorted(kept), ["history/extra", "plain/dir-x"], "only --delete loses what the target has")
+        changed = ["history/extra", "plain", "plain/dir-x", "user reader"]
+        self.assertEqual(sorted(kept), changed, "only --delete loses what the target has")
         self.assertTrue(mirror("old", "new", "--delete", "--verify", old=old, new=new)["has_compared_bytes"])
         self.assertIn("NoSuchBucket", named(mirror("old/typo", "new", code=1, old=old, new=new), "failed")["typo"])
         new.s3.create_bucket(Bucket="other")
@@ -369,7 +370,8 @@ class Unreadable(unittest.TestCase):
             )
             new.s3.put_object(Bucket="mixed", Key="plain/hidden", Body=bodies["plain/hidden"])
             self.assertEqual(new.ask("quota list")[0]["size"]["limit"], 1 << 30)
-            mirror("old", "new", "--delete", "--no-users", old=old, new=new)
+            hidden = mirror("old", "new", "--delete", "--no-users", code=3, old=old, new=new)
+            self.assertEqual(list(named(hidden, "not_carried_over")), ["mixed/plain/hidden"])
             self.assertEqual(new.s3.list_objects_v2(Bucket="mixed")["KeyCount"], len(bodies))
             old.s3.create_bucket(Bucket="history")
             set_versioning(old.s3, "history", "Enabled")

@@ -25,6 +25,7 @@ ODD_NAMES = [
     # A walk of folders gives these in another order than their bytes.
     "logs/1",
     "logs-old/1",
+    "logs-old/2",
     "logs.2",
 ]
 HEADERS = {"ContentType": "text/x-a", "CacheControl": "no-cache", "Metadata": {"colour": "dark red"}}
@@ -57,19 +58,22 @@ class RoundTrip(unittest.TestCase):
         self.assertEqual({name: head.get(name) for name in HEADERS}, HEADERS)
 
     def round_trip(self, peer: Store, ours: Store) -> None:
-        def there_and_back(*flags: str) -> list[int]:
-            there = mirror("peer/first", "ours", *flags, peer=peer, ours=ours)
-            back = mirror("ours/first", "peer/second", *flags, peer=peer, ours=ours)
-            return [there["copied_versions"], back["copied_versions"]]
+        def copied(*words: str) -> int:
+            return int(mirror(*words, peer=peer, ours=ours)["copied_versions"])
 
         bodies = fill(peer.s3)
-        self.assertEqual(there_and_back(), [len(bodies)] * 2)
+        self.assertEqual(copied("peer/first", "ours"), len(bodies))
+        # Our buckets begin with this setting, which Garage and SeaweedFS cannot store.
+        ours.s3.delete_public_access_block(Bucket="first")
+        self.assertEqual(copied("ours/first", "peer/second"), len(bodies))
         # The same size, so that only a digest or the bytes show the change.
-        bodies["logs/1"] = b"LOGS/1"
-        peer.s3.put_object(Bucket="first", Key="logs/1", Body=bodies["logs/1"])
-        del bodies["logs.2"]
-        peer.s3.delete_object(Bucket="first", Key="logs.2")
-        self.assertEqual(there_and_back("--delete", *(["--verify"] if SOAK else [])), [1, 1])
+        bodies["logs-old/1"] = b"LOGS-OLD/1"
+        peer.s3.put_object(Bucket="first", Key="logs-old/1", Body=bodies["logs-old/1"])
+        del bodies["logs-old/2"]
+        peer.s3.delete_object(Bucket="first", Key="logs-old/2")
+        prefix = "" if SOAK else "/logs-old"
+        self.assertEqual(copied(f"peer/first{prefix}", "ours", "--delete", "--verify"), 1)
+        self.assertEqual(copied(f"ours/first{prefix}", f"peer/second{prefix}", "--delete", "--verify"), 1)
         # The second copy was made from the first, so its bytes vouch for both.
         self.assert_holds(ours.s3, "first", bodies, bodies.keys() - MANY.keys())
         self.assert_holds(peer.s3, "second", bodies, set(bodies))
