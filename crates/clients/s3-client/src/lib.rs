@@ -7,6 +7,7 @@
 
 mod buckets;
 mod error;
+mod folding;
 mod listing;
 mod metadata;
 mod observed;
@@ -34,6 +35,7 @@ use crate::upload::ConcessionMemory;
 
 pub use buckets::DEFAULT_REGION;
 pub use error::S3Error;
+pub use folding::{folds_keys, is_foldable};
 pub use listing::{KeyListing, RemoteKey, RepeatedPage};
 pub use metadata::metadata_text;
 pub use observed::Observed;

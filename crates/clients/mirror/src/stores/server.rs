@@ -146,7 +146,7 @@ impl ServerStore {
                 .get("x-amz-id-2")
                 .filter(|_| kind == StoreKind::Undercroft)
                 .cloned(),
-            is_seaweed: text(&live.headers, "server").starts_with("SeaweedFS"),
+            is_seaweed: s3_client::folds_keys(&live.headers),
             has_health_routes,
             outbound: client.clone(),
             root,
@@ -191,8 +191,7 @@ impl ServerStore {
 
     /// Whether a request for `key` would reach another key: SeaweedFS takes `a//b`, `a\b` and `c/../a/b` for `a/b`.
     pub(crate) fn confuses(&self, key: &str) -> bool {
-        let is_folded = |name: &str| matches!(name, "" | "." | "..") || name.contains('\\');
-        self.is_seaweed && key.split_terminator('/').any(is_folded)
+        self.is_seaweed && s3_client::is_foldable(key)
     }
 
     pub(super) fn bucket_facts(&self, bucket: &Arc<str>) -> BucketFacts {

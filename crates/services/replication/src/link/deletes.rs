@@ -139,6 +139,9 @@ impl OpenLink {
 
     /// Gives a target without our ids the state of a key from which the version `removed` has gone.
     async fn send_current_state(&self, key: &str, removed: VersionName) -> Result<(), SendError> {
+        if self.confuses(key).await? {
+            return Ok(());
+        }
         let head = self.read(key, None).await?;
         if let Some(head) = &head {
             let Some(rule) = self.rule_for(key, &head.version) else { return Ok(()) };

@@ -15,6 +15,8 @@ use super::{OpenLink, SendError};
 use crate::target::TargetKind;
 
 pub(super) const ITS_TAGS: &str = "its tags";
+pub(super) const CONFUSED_KEY: &str =
+    "never sent: the target takes its key for another, so rename it";
 const DAY_S: u64 = 24 * 3600;
 
 /// The most that a comparison reads.
@@ -66,6 +68,9 @@ impl OpenLink {
         evidence: Evidence,
     ) -> Result<TargetState, SendError> {
         let version = &found.version;
+        if self.confuses(key).await? {
+            return Ok(TargetState::Other(CONFUSED_KEY));
+        }
         Ok(match (self.look_for(key, version).await?, version.object()) {
             (HeadAnswer::Object(stored), Some(object)) => {
                 let content =
@@ -81,6 +86,17 @@ impl OpenLink {
             (HeadAnswer::Absent(_), None) if !self.keeps_ids() => TargetState::Holds,
             (HeadAnswer::Absent(reason), _) => self.judge_absence(version, reason),
         })
+    }
+
+    /// Whether a request for `key` would reach another key of the target. Only an odd key costs a request.
+    pub(super) async fn confuses(&self, key: &str) -> Result<bool, S3Error> {
+        if self.keeps_ids() || !s3_client::is_foldable(key) {
+            return Ok(false);
+        }
+        match self.client.bucket(Method::GET).query("versioning", "").send().await {
+            Err(error) if error.is_unsupported() => Ok(false),
+            reply => Ok(s3_client::folds_keys(&reply?.headers)),
+        }
     }
 
     fn judge_absence(&self, version: &Version, reason: Option<ReplicaState>) -> TargetState {

@@ -8,7 +8,7 @@ use object_records::version::{Version, VersionName};
 use objects::{ExportedVersion, ObjectLock, VersionStamp};
 use s3_client::{S3Error, UploadFeature, UploadReceipt, VersionQuery};
 
-use super::inspect::{HeadAnswer, ITS_TAGS};
+use super::inspect::{CONFUSED_KEY, HeadAnswer, ITS_TAGS};
 use super::stored::StoredHeaders;
 use super::{Evidence, OpenLink, SendError, SendOutcome, SendReason, TargetState};
 use crate::setup::keeps_versions;
@@ -55,12 +55,16 @@ impl OpenLink {
         let is_head = found.is_head;
         // A target without our ids makes each write current, so it takes versions only in their order.
         let is_too_late = !self.keeps_ids() && !is_head && reason != SendReason::Created;
+        let is_confused = self.confuses(key).await?;
         let Some(object) = version.object() else {
-            if is_too_late {
+            if is_too_late || is_confused {
                 return Ok(SendOutcome::Skipped);
             }
             return Box::pin(self.send_marker(key, version, rule, reason)).await;
         };
+        if is_confused {
+            return Err(SendError::Impossible(CONFUSED_KEY));
+        }
         if found.needs_customer_key() {
             return Err(SendError::Impossible("only its writer has its key (SSE-C)"));
         }
