@@ -161,8 +161,11 @@ class TargetSetup(SitesCase):
         key = client("sts", THERE.endpoint).get_session_token()["Credentials"]
         done = self.add(f"{THERE.endpoint}/{self.bucket}", key=json.dumps(key, default=str))
         self.assertEqual(done.returncode, 0, done.stderr)
-        headers = {"x-amz-meta-name": "9.41\u00a0AM"}
-        self.assertEqual(ask(request("PUT", f"/{self.bucket}/k", [], headers).sign(ROOT)).status, 200)
+        name = "9.41\u00a0AM"
+        signed = request("PUT", f"/{self.bucket}/k", [], {"x-amz-meta-name": name}).sign(ROOT)
+        # The client sends ISO-8859-1, and metadata must be UTF-8.
+        signed.headers["x-amz-meta-name"] = name.encode().decode("latin-1")
+        self.assertEqual(ask(signed).status, 200)
         HERE.catch_up(self.bucket)
         self.assertEqual(self.there("k")["Metadata"], {"name": "=?UTF-8?B?OS40McKgQU0=?="})
 
