@@ -113,3 +113,12 @@ async fn two_addresses_of_one_bucket_overlap() {
     assert_eq!(server.count(|it| it.method == "POST"), server.count(|it| it.has("uploadId")));
     mirror(server.place_at("bucket/in"), server.place_at("bucket/in2"), DELETE).await.assert(0, "");
 }
+
+#[tokio::test]
+async fn a_bare_404_denies_only_the_settings_that_garage_denies_so() {
+    for (name, code) in [("cors", 0), ("lifecycle", 0), ("policy", 3)] {
+        let source = MockServer::new(S3, &[object("a", "1")]);
+        source.habit(move |it, _| it.has(name).then(|| refusal(404, "")));
+        mirror(source.place(), MockServer::new(S3, &[]).place(), PLAIN).await.assert(code, "");
+    }
+}

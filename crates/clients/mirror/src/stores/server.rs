@@ -499,7 +499,11 @@ impl ObjectStore for ServerStore {
         let is_absent = match fault.code.as_str() {
             "NoSuchBucket" => self.side == StoreSide::Target,
             "MethodNotAllowed" => true,
-            // A 404 without a code may be that of a proxy.
+            // Garage answers so for these two.
+            "" if fault.is_gone() && self.kind == StoreKind::S3 => {
+                matches!(name, "cors" | "lifecycle")
+            }
+            // Any other 404 without a code may be that of a proxy.
             code => fault.kind == FaultKind::Unbuilt || (fault.is_gone() && !code.is_empty()),
         };
         Ok(if is_absent { Observed::Absent } else { Observed::Unknown(fault.message) })
