@@ -182,6 +182,7 @@ async fn a_watch_is_up_to_date_only_while_nothing_differs() {
     }
     assert!(world.lost.lock().is_empty());
     world.source.set_fate(|_, _| false);
+    world.source.put("app/newer", original());
     assert!(!watch_once(&job).await.contains("up to date"));
     assert!(watch_once(&job).await.contains("up to date."));
     assert_eq!(world.target.snapshot(), world.source.snapshot());

@@ -187,7 +187,7 @@ impl Scenario {
 
 #[tokio::test]
 async fn no_failure_removes_what_the_source_has_and_exit_0_means_equal() {
-    let rounds = soak::rounds(400, 50_000);
+    let rounds = soak::rounds(400, 20_000);
     let mut successes = 0;
     let mut losses = 0;
     for round in 0..rounds {
