@@ -158,6 +158,11 @@ pub(crate) struct ServerConfig {
     pub(crate) tls: TlsArgs,
 }
 
+fn feed_tuning(is_small: bool, comparison_pause: Duration) -> feed::FeedTuning {
+    let base = if is_small { feed::FeedTuning::SMALL } else { feed::FeedTuning::STANDARD };
+    feed::FeedTuning { comparison_pause, ..base }
+}
+
 impl ServerConfig {
     /// Of `undercroft dev`.
     ///
@@ -304,14 +309,7 @@ impl ServerConfig {
             lifecycle_day: None,
             usage_hour: server.usage_hour,
             feed_limit: server.feed_limit,
-            feed_tuning: feed::FeedTuning {
-                comparison_pause: server.compare_replicas,
-                ..if server.small_feeds {
-                    feed::FeedTuning::SMALL
-                } else {
-                    feed::FeedTuning::STANDARD
-                }
-            },
+            feed_tuning: feed_tuning(server.small_feeds, server.compare_replicas),
             backups: server.backups.schedule()?,
             scrub_pass: server.scrub_pass,
             repair_after: server.repair_after,
