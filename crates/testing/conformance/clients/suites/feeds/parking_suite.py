@@ -12,6 +12,7 @@ from typing import Any, cast
 
 from harness.cases import Case, main
 from harness.common import ENDPOINT, unique
+from harness.console.harness import ConsoleCase
 from harness.feeds import Site, Webhook, versions, wait_for
 from suites.feeds.sites_model.line import Line, Refusal
 
@@ -26,7 +27,7 @@ def line_to(url: str) -> Line:
     return Line(cast(Any, types.SimpleNamespace(host=urllib.parse.urlsplit(url).netloc)))
 
 
-class Links(Case):
+class Links(ConsoleCase):
     def setUp(self) -> None:
         self.bucket = unique("source")
         self.copy = unique("copy")
@@ -60,6 +61,7 @@ class Links(Case):
             self.assertEqual(link["state"], "failing")
             self.assertEqual({it["key"]: it["version"] for it in link["parked_changes"]}, stalled)
             self.assertRegex(SITE.run("replicate", "status", self.bucket).stdout, f"{stalled['bad-0']}.*503")
+            self.assert_shows(self.console.get("/cluster/replication"), "5 parked", stalled["bad-0"])
             self.assertEqual(self.keys_in(self.copy), ["bad-0", "good", "good"])
             self.s3.put_bucket_lifecycle_configuration(Bucket=self.bucket, LifecycleConfiguration=EXPIRY)
             wait_for(lambda: self.keys_in(self.bucket).count("good") == 1, "the expiry")
@@ -137,6 +139,7 @@ class Links(Case):
         theirs = versions(self.s3, self.copy)
         self.await_link(lambda link: link["comparison"] and link["comparison"]["in_doubt"] == 2)
         self.assertEqual(versions(self.s3, self.copy), theirs)
+        self.assert_shows(self.console.get("/cluster/replication"), "2 versions in doubt")
         self.assertRegex(SITE.run("replicate", "verify", self.bucket).stdout, "retyped.*other headers")
 
     def test_verify_names_the_tags_that_a_target_cannot_store(self) -> None:
