@@ -38,18 +38,18 @@ pub struct MirrorArgs {
     #[arg(long, value_name = "FILE")]
     to_key_file: Option<PathBuf>,
     /// AWS profile with the source's key and region.
-    #[arg(long, value_name = "NAME", conflicts_with = "from_key_file")]
+    #[arg(long, value_name = "NAME", conflicts_with = "from_key_file", hide_short_help = true)]
     from_profile: Option<String>,
     /// AWS profile with the target's key and region.
-    #[arg(long, value_name = "NAME", conflicts_with = "to_key_file")]
+    #[arg(long, value_name = "NAME", conflicts_with = "to_key_file", hide_short_help = true)]
     to_profile: Option<String>,
     /// Read a public bucket without a key.
-    #[arg(long, conflicts_with_all = ["from_key_file", "from_profile"])]
+    #[arg(long, conflicts_with_all = ["from_key_file", "from_profile"], hide_short_help = true)]
     from_anonymous: bool,
     /// Only compare, and change nothing.
     #[arg(long)]
     dry_run: bool,
-    /// Keep copying until Ctrl-C, then finish with the settings and the report.
+    /// Keep copying until Ctrl-C, then finish with the settings.
     #[arg(long, conflicts_with = "dry_run")]
     watch: bool,
     /// Pause between the passes of --watch.
@@ -60,10 +60,12 @@ pub struct MirrorArgs {
     /// It removes nothing while the source is incomplete or unhealthy, and never bypasses a retention.
     #[arg(long)]
     delete: bool,
-    /// Remove nothing if more than N versions would go. With --watch, this holds for each pass.
+    /// Remove nothing if more than N versions would go.
+    ///
+    /// With --watch, this holds for each pass.
     #[arg(long, value_name = "N", requires = "delete")]
     max_delete: Option<u64>,
-    /// Accept a source without objects, even if --delete then empties the target.
+    /// Accept an empty source, even if --delete then empties the target.
     #[arg(long)]
     allow_empty_source: bool,
     /// Do not ask before removing a large share of a bucket.
@@ -72,7 +74,7 @@ pub struct MirrorArgs {
     /// Also read both sides, compare their bytes, and repair wrong copies.
     #[arg(long)]
     verify: bool,
-    /// Compare as --verify does, and change nothing except copies with wrong bytes.
+    /// Verify, and change nothing except copies with wrong bytes.
     #[arg(long, conflicts_with_all = ["dry_run", "watch", "delete"])]
     repair_only: bool,
     /// Leave MinIO's users, groups, policies and keys behind.
@@ -85,10 +87,10 @@ pub struct MirrorArgs {
     #[arg(long, value_name = "N", default_value_t = 32, value_parser = clap::value_parser!(u16).range(1..=512))]
     parallel: u16,
     /// The source's program, if a proxy hides it.
-    #[arg(long, value_name = "KIND")]
+    #[arg(long, value_name = "KIND", hide_short_help = true)]
     from_kind: Option<ServerKind>,
     /// The target's program, if a proxy hides it.
-    #[arg(long, value_name = "KIND")]
+    #[arg(long, value_name = "KIND", hide_short_help = true)]
     to_kind: Option<ServerKind>,
     /// PEM file with additional CAs.
     #[arg(long, value_name = "FILE", env = "AWS_CA_BUNDLE")]

@@ -297,7 +297,7 @@ impl MirrorPass {
             is_versioned: buckets.is_versioned,
         };
         let count = task.versions.from.len() as u64;
-        let bytes = task.versions.from.iter().map(|it| it.size).sum();
+        let bytes: u64 = task.versions.from.iter().map(|it| it.size).sum();
         let mut extras = 0;
         // The folder marker of a prefix has no key outside it.
         if !pair.from.key.is_empty() && !pair.to.key.is_empty() {
@@ -305,6 +305,9 @@ impl MirrorPass {
                 Ok(count) => extras = count,
                 Err(fault) => self.note_fault(&fault, &pair.name(None)),
             }
+        } else if bytes > 0 {
+            let cause = "its key is the prefix itself, so it has no name in the target";
+            self.note(Severity::Left, cause, &pair.name(None));
         }
         job.progress.add_compared(count, bytes);
         extras

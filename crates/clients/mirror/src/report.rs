@@ -43,6 +43,8 @@ pub(crate) struct Findings {
     groups: BTreeMap<(Severity, String), FindingGroup>,
     /// Set when a side has stopped answering.
     pub(crate) has_stopped: bool,
+    /// Set for a running MinIO, which may serve keys that no listing shows.
+    pub(crate) may_miss_keys: bool,
 }
 
 /// One bucket on both sides, as the last pass has listed it.
@@ -71,6 +73,8 @@ pub struct MirrorReport {
     pub exit_code: u8,
     is_dry_run: bool,
     has_compared_bytes: bool,
+    #[serde(skip)]
+    may_miss_keys: bool,
     #[serde(flatten)]
     totals: RunTotals,
     buckets: Vec<BucketTally>,
@@ -159,6 +163,7 @@ impl MirrorReport {
         totals: RunTotals,
         (is_dry_run, has_compared_bytes): (bool, bool),
     ) -> Self {
+        let may_miss_keys = findings.may_miss_keys;
         let mut findings = Vec::from_iter(findings.groups.into_values());
         for group in &mut findings {
             // A watch repeats its remarks, and a listing that is out of order repeats keys.
@@ -172,7 +177,16 @@ impl MirrorReport {
             Some(Severity::Left) => 3,
             Some(_) => 1,
         };
-        Self { exit_code, is_dry_run, has_compared_bytes, totals, buckets, identities, findings }
+        Self {
+            exit_code,
+            is_dry_run,
+            has_compared_bytes,
+            may_miss_keys,
+            totals,
+            buckets,
+            identities,
+            findings,
+        }
     }
 
     fn verdict(&self) -> &'static str {
@@ -189,6 +203,9 @@ impl MirrorReport {
                 "The source is still being written. Stop its writers and run this again, or follow it with --watch."
             }
             Some(Severity::Left) => "The sides are equal, except for what was not carried over.",
+            _ if self.has_compared_bytes && self.may_miss_keys => {
+                "The sides are equal, byte for byte, in the keys that MinIO lists."
+            }
             _ if self.has_compared_bytes => "The sides are equal, byte for byte.",
             _ => {
                 "The sides are equal by their listings and metadata. --verify also compares the bytes."

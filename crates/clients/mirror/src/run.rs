@@ -285,6 +285,7 @@ impl MirrorJob {
             let cause = "MinIO lists no key a/b while it has a version of a. To find such keys, \
                          stop it, and compare its drives with --dry-run";
             findings.add_once(Severity::Note, cause);
+            findings.may_miss_keys = true;
         }
         findings.append(std::mem::take(&mut *self.remarks.lock()));
         Ok(MirrorReport::new(
@@ -368,12 +369,11 @@ impl MirrorJob {
                 break;
             }
         }
-        if self.source.kind() == StoreKind::Folder
-            && !self.options.allows_empty_source
+        if let Some(cause) = self.objection_to_emptiness()
             && surveys.len() == names.len()
             && surveys.iter().all(|it| it.source_keys == 0)
         {
-            outcome.findings.add_once(Severity::Differs, EMPTY_DIRECTORY);
+            outcome.findings.add_once(Severity::Differs, &cause);
         }
         if outcome.findings.has_stopped {
             pass.doubt(self, "a side has stopped answering");
@@ -390,6 +390,22 @@ impl MirrorJob {
         }
         self.progress.end_pass();
         Ok(outcome)
+    }
+
+    /// An empty bucket is ordinary. An empty directory or prefix is more likely a mistake, and must not pass as equal.
+    fn objection_to_emptiness(&self) -> Option<String> {
+        let [from, to] = &self.scopes;
+        let scope = match self.source.kind() {
+            _ if self.options.allows_empty_source => return None,
+            StoreKind::Folder => return Some(EMPTY_DIRECTORY.to_owned()),
+            StoreKind::Drives => to,
+            _ => from,
+        };
+        let prefix = scope.as_ref().filter(|it| !it.key.is_empty())?.name(None);
+        Some(format!(
+            "the source has no object under {prefix}. A prefix names a folder, not an object or the \
+             start of a name; --allow-empty-source accepts an empty one"
+        ))
     }
 
     async fn bucket(

@@ -68,6 +68,7 @@ impl PendingSettings {
 impl BucketSettings<'_> {
     /// Carries the remaining settings over. Lifecycle rules wait for a run in which the objects are complete.
     pub(crate) async fn finish(&mut self, is_complete: bool) -> MirrorResult<()> {
+        self.name_acls_of_objects().await?;
         if !self.copies_settings() {
             return Ok(());
         }
@@ -94,6 +95,25 @@ impl BucketSettings<'_> {
         }
         if self.count_elements("acl", "Permission").await? > 1 {
             self.note(Severity::Left, "its ACL stays behind, as do those of its objects");
+        }
+        Ok(())
+    }
+
+    /// Reading each object's ACL would double the requests, so the bucket's ownership stands for them.
+    async fn name_acls_of_objects(&mut self) -> MirrorResult<()> {
+        if !matches!(self.job.source.kind(), StoreKind::Undercroft | StoreKind::S3) {
+            return Ok(());
+        }
+        let Observed::Present(bytes) = self.ask_source("ownershipControls").await? else {
+            self.note(Severity::Note, "if its objects have ACLs, those stay behind");
+            return Ok(());
+        };
+        let ownership = String::from_utf8_lossy(&bytes);
+        if ["ObjectWriter", "BucketOwnerPreferred"].iter().any(|it| ownership.contains(it)) {
+            self.note(
+                Severity::Left,
+                "it has ACLs turned on, and those of its objects stay behind",
+            );
         }
         Ok(())
     }

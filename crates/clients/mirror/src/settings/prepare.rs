@@ -98,21 +98,18 @@ impl BucketSettings<'_> {
         }
     }
 
-    /// A bucket that has none of the source's objects yet is new too, as after an init script. But its owner may have
-    /// chosen its block and its versioning.
+    /// An empty bucket may be new, or emptied by an owner who has also removed its policy or its lifecycle rules. So it
+    /// awaits only its encryption, which must precede the objects.
     async fn find_pending(&self, bucket: TargetBucket<'_>) -> MirrorResult<BTreeSet<Setting>> {
         let mut pending = bucket.read_pending().await?;
-        let is_new = self.job.target.store().list(self.pair.to.clone()).next().await.is_none()
-            && matches!(
-                self.job.source.clone().list(self.pair.from.clone()).next().await,
-                Some(Ok(_))
-            );
-        if is_new {
-            let cause =
-                "it was empty in the target, so it gets the source's settings that it lacks";
-            self.job.remark(Severity::Note, cause, &self.pair.name());
-            let chosen = [Setting::PublicAccessBlock, Setting::Versioning];
-            pending.extend(Setting::ALL.into_iter().filter(|it| !chosen.contains(it)));
+        let awaits_objects =
+            self.job.target.store().list(self.pair.to.clone()).next().await.is_none()
+                && matches!(
+                    self.job.source.clone().list(self.pair.from.clone()).next().await,
+                    Some(Ok(_))
+                );
+        if awaits_objects {
+            pending.insert(Setting::Encryption);
         }
         Ok(pending)
     }

@@ -9,7 +9,7 @@ from typing import Any
 
 from harness.cases import main
 from harness.feeds import LIMIT_S, client, versions
-from harness.moves import BINARY, Store, mirror, named, start_mirror, undercroft
+from harness.moves import BINARY, Store, code_of, mirror, named, start_mirror, undercroft
 
 
 def scramble(store: Store, key: str) -> None:
@@ -92,10 +92,30 @@ class Losses(unittest.TestCase):
             s3.get_object_tagging(Bucket="copy", Key="tagged")["TagSet"], tags
         )
 
-    def test_overlaps_are_refused_and_a_repair_spares_later_writes(self) -> None:
+    def name_omissions(self, store: Store) -> None:
+        s3 = store.s3
+        s3.create_bucket(Bucket="odd", ObjectOwnership="ObjectWriter")
+        for key in ("dump", "dir/"):
+            s3.put_object(Bucket="odd", Key=key, Body=b"x")
+        self.assertIn("odd/dump/", named(mirror("s/odd/dump", "./out", code=1, s=store), "differs")[""])
+        left = named(mirror("s/odd/dir", "./out", code=3, s=store), "not_carried_over")
+        self.assertIn("the prefix itself", left["odd/dir/"])
+        self.assertIn("ACLs", left["odd/dir"])
+
+    def spare_an_emptied_bucket(self, store: Store) -> None:
+        rule = {"ID": "r", "Status": "Enabled", "Filter": {"Prefix": ""}, "Expiration": {"Days": 30}}
+        store.s3.put_bucket_lifecycle_configuration(Bucket="original", LifecycleConfiguration={"Rules": [rule]})
+        store.s3.create_bucket(Bucket="emptied")
+        self.assertIn("lifecycle", named(mirror("s/original", "s/emptied", code=1, s=store), "differs")["original"])
+        found = code_of(store.s3.get_bucket_lifecycle_configuration, Bucket="emptied")
+        self.assertEqual(found, "NoSuchLifecycleConfiguration")
+
+    def test_a_run_keeps_the_targets_changes_and_names_what_it_omits(self) -> None:
         with undercroft() as store:
             self.refuse_overlaps(store)
             self.repair(store)
+            self.name_omissions(store)
+            self.spare_an_emptied_bucket(store)
 
     def test_a_terminal_decides_about_a_large_share(self) -> None:
         for folder, count in (("few", 1), ("many", 7)):
