@@ -56,6 +56,9 @@ pub struct ReplicationRule {
     pub since: u64,
     /// The first revision since which it sends deletes.
     pub deletes_since: u64,
+    /// The revision up to which an earlier rule for its destination kept delete markers back.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub markers_since: Option<u64>,
     /// The destination's bit in a version's record of failures.
     pub slot: u8,
 }
@@ -114,6 +117,16 @@ impl ReplicationRules {
             rule.since = same.map_or(revision, |old| old.since);
             let deleting = same.filter(|old| old.deletes == Some(true));
             rule.deletes_since = deleting.map_or(revision, |old| old.deletes_since);
+            let is_earlier = |old: &&ReplicationRule| match same {
+                Some(_) => old.selects_like(rule),
+                None => old.destination == rule.destination,
+            };
+            let withheld_until = |old: &ReplicationRule| {
+                if old.sends_markers() { old.markers_since } else { Some(revision) }
+            };
+            let markers_since =
+                former.rules.iter().filter(is_earlier).filter_map(withheld_until).max();
+            rule.markers_since = markers_since.filter(|_| rule.sends_markers());
             let had_existing = same.is_some_and(|old| old.existing == Some(true));
             if rule.is_enabled && rule.existing == Some(true) && !had_existing {
                 to_fill.insert(rule.destination.clone());

@@ -40,7 +40,7 @@ pub struct ParkedWork {
     pub key: String,
     /// Identifies and orders the work of one key.
     pub subject: String,
-    /// A scan of the owner's records from this revision on covers the work.
+    /// The revision of the change that has caused it.
     pub revision: Revision,
     /// Only the sink interprets it.
     pub details: Value,

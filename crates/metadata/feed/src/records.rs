@@ -16,6 +16,9 @@ use crate::log::{Feed, FeedCursor, head_of};
 use crate::parking::{ParkedEntry, ParkedStatus, ParkingClass};
 
 const CAUSE_MAX_CHARS: usize = 500;
+/// 0.3 reads no parked entries, and shows this among the deliveries that it has given up. The text is stored.
+const PARKED_NOTICE: &str =
+    "a change that a later release has parked, and retries once you upgrade again";
 
 /// `/feeds/ID`. It outlives the feed's owner until all consumers have read all entries.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -49,8 +52,8 @@ pub struct FeedSubscription {
 
 /// `/feed-consumers/ID/NAME`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(from = "StoredState", into = "StoredState")]
 pub struct ConsumerState {
+    v: u32,
     /// All entries up to here are delivered or parked, or belong to the gap.
     pub cursor: FeedCursor,
     /// Set while deliveries fail.
@@ -59,46 +62,23 @@ pub struct ConsumerState {
     pub gap: Option<FeedGap>,
     /// The scan that is under way.
     pub rescan: Option<FeedRescan>,
-    /// Deliveries that 0.3 has given up without parking them.
-    pub refused: Option<RefusedEntries>,
+    /// Deliveries that 0.3 has given up, or else the notice of parked entries.
+    pub(crate) refused: Option<RefusedEntries>,
     /// The progress of the background comparison.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub comparison: Option<ComparisonState>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) parking: Option<ParkingMark>,
-    /// Set if a release that knows no parking must scan in its place.
-    pub(crate) has_fallback_scan: bool,
 }
 
 /// Sums up a consumer's parked entries while it has any.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct ParkingMark {
-    /// All parked work is later than this revision.
-    after: Revision,
-    since_ms: UnixMillis,
+    /// Too high until the next retry if an entry was parked twice.
+    count: u64,
     /// Set while entries are stalled.
-    pub(crate) stalled_since_ms: Option<UnixMillis>,
-}
-
-/// The stored form of a [`ConsumerState`]. 0.3 reads no parked entries, so `rescan` shows it a scan that covers them.
-/// When 0.3 rewrites the record it drops `actual`, and that scan becomes real.
-#[derive(Serialize, Deserialize)]
-struct StoredState {
-    v: u32,
-    cursor: FeedCursor,
-    failure: Option<ConsumerFailure>,
-    gap: Option<FeedGap>,
-    rescan: Option<FeedRescan>,
-    refused: Option<RefusedEntries>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    comparison: Option<ComparisonState>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    parking: Option<ParkingMark>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    actual: Option<ActualScan>,
-}
-
-#[derive(Serialize, Deserialize)]
-struct ActualScan {
-    rescan: Option<FeedRescan>,
+    stalled_since_ms: Option<UnixMillis>,
 }
 
 /// The failure of a consumer's current deliveries.
@@ -183,6 +163,7 @@ impl FeedSubscription {
 impl ConsumerState {
     pub(crate) fn at(cursor: FeedCursor) -> Self {
         Self {
+            v: FORMAT_VERSION,
             cursor,
             failure: None,
             gap: None,
@@ -190,7 +171,6 @@ impl ConsumerState {
             refused: None,
             comparison: None,
             parking: None,
-            has_fallback_scan: false,
         }
     }
 
@@ -214,51 +194,29 @@ impl ConsumerState {
     pub(crate) fn stalled_since(&self) -> Option<UnixMillis> {
         self.parking?.stalled_since_ms
     }
-}
 
-impl From<ConsumerState> for StoredState {
-    fn from(mut state: ConsumerState) -> Self {
-        let mut actual = None;
-        if state.has_fallback_scan
-            && let Some(ParkingMark { after, since_ms, .. }) = state.parking
-        {
-            actual = Some(ActualScan { rescan: state.rescan.clone() });
-            state.request_rescan(FeedRescan { after, since_ms, ..FeedRescan::default() });
-        }
-        let ConsumerState { cursor, failure, gap, rescan, refused, comparison, parking, .. } =
-            state;
-        Self {
-            v: FORMAT_VERSION,
-            cursor,
-            failure,
-            gap,
-            rescan,
-            refused,
-            comparison,
-            parking,
-            actual,
-        }
+    /// The deliveries that 0.3 has given up without parking them.
+    pub fn given_up(&self) -> Option<&RefusedEntries> {
+        self.refused.as_ref().filter(|refused| refused.cause != PARKED_NOTICE)
     }
-}
 
-impl From<StoredState> for ConsumerState {
-    fn from(stored: StoredState) -> Self {
-        let StoredState {
-            cursor, failure, gap, rescan, refused, comparison, parking, actual, ..
-        } = stored;
-        let has_fallback_scan = actual.is_some();
-        let rescan = actual.map_or(rescan, |actual| actual.rescan);
-        Self { cursor, failure, gap, rescan, refused, comparison, parking, has_fallback_scan }
+    /// Lets 0.3 count the parked entries. It must not scan for them: its scan takes some refusals for successes.
+    pub(crate) fn renew_parked_notice(&mut self) {
+        if self.given_up().is_none() {
+            let notice = |mark: ParkingMark| RefusedEntries {
+                count: mark.count,
+                cause: PARKED_NOTICE.to_owned(),
+            };
+            self.refused = self.parking.map(notice);
+        }
     }
 }
 
 impl ParkingMark {
     /// The mark that also covers `entry`.
     pub(crate) fn with(former: Option<Self>, entry: &ParkedEntry) -> Self {
-        let after = Revision(entry.work.revision.0.saturating_sub(1));
-        let mut mark =
-            former.unwrap_or(Self { after, since_ms: entry.since_ms, stalled_since_ms: None });
-        mark.after = mark.after.min(after);
+        let mut mark = former.unwrap_or_default();
+        mark.count += 1;
         if entry.class == ParkingClass::Stalled {
             mark.stalled_since_ms.get_or_insert(entry.since_ms);
         }
@@ -271,11 +229,10 @@ impl ParkingMark {
         parked: &ParkedStatus,
         now: UnixMillis,
     ) -> Option<Self> {
-        let mut mark =
-            former.unwrap_or(Self { after: Revision(0), since_ms: now, stalled_since_ms: None });
-        mark.stalled_since_ms =
-            (parked.stalled > 0).then_some(mark.stalled_since_ms.unwrap_or(now));
-        (parked.stalled + parked.refused > 0).then_some(mark)
+        let count = parked.stalled + parked.refused;
+        let since = former.and_then(|mark| mark.stalled_since_ms).unwrap_or(now);
+        (count > 0)
+            .then_some(Self { count, stalled_since_ms: (parked.stalled > 0).then_some(since) })
     }
 }
 

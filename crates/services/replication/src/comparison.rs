@@ -97,6 +97,15 @@ impl LinkSink {
         let remedy = match self.look(&version).await {
             // 0.3 has marked versions without parking them. The offer clears the mark.
             Ok(TargetState::Holds) if version.is_marked() => Remedy::Offer,
+            // Its parked entry ended with that rule, and only an operator may send what is older than the present one.
+            Ok(_) if !version.is_covered() => {
+                Remedy::Report("it failed under an earlier rule".to_owned())
+            }
+            Ok(TargetState::Expired)
+                if version.found.is_head && version.found.version.object().is_some() =>
+            {
+                Remedy::Report("current here, but the target's lifecycle has expired it".to_owned())
+            }
             Ok(state) => remedy_for(state, self.link.target.kind),
             Err(error) => {
                 self.prober.require_working(&self.link, &error).await?;
@@ -110,12 +119,21 @@ impl LinkSink {
         }
     }
 
-    /// A target without our ids shows only current versions, and takes the parked ones in their order.
     fn is_comparable(&self, version: &RuledVersion<'_>) -> bool {
-        version.is_covered()
-            && !version.is_replica()
-            && !version.found.needs_customer_key()
-            && (self.link.keeps_ids() || (version.found.is_head && !version.is_marked()))
+        let RuledVersion { found, rule, .. } = version;
+        let written_under = found.version.replication().written_under;
+        let was_withheld = found.version.object().is_none()
+            && rule.markers_since.is_some_and(|since| written_under < since);
+        if was_withheld || version.is_replica() || found.needs_customer_key() {
+            return false;
+        }
+        // A target without our ids shows only current versions, and takes the parked ones in their order.
+        if !self.link.keeps_ids()
+            && (!found.is_head || (version.is_marked() && version.is_covered()))
+        {
+            return false;
+        }
+        version.is_covered() || version.is_marked()
     }
 
     async fn offer(&self, version: &RuledVersion<'_>) -> Result<ComparedVersion, String> {

@@ -146,10 +146,11 @@ impl LinkSink {
         Box::pin(self.link.inspect(version.key, &version.found, Evidence::Headers)).await
     }
 
-    /// A target forgets its deletions after some months, and a plain retry would then bring the version back.
+    /// A target forgets its deletions after some months, and a plain retry would then bring the version back. A target
+    /// of 0.3 states no reason, and would get the whole body each time.
     async fn stays_deleted(&self, version: &RuledVersion<'_>) -> Result<bool, String> {
         let state = self.look(version).await.map_err(|error| error.to_string())?;
-        Ok(matches!(state, TargetState::Deleted | TargetState::Missing))
+        Ok(matches!(state, TargetState::Deleted | TargetState::Missing | TargetState::Lacks))
     }
 
     /// A target without our ids makes each upload its current object. So a noncurrent version may go there only while

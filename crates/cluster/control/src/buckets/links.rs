@@ -353,7 +353,7 @@ impl LinkInfo {
         let BackgroundComparison { in_doubt, doubts, .. } = self.comparison.as_ref()?;
         Some(format!(
             "versions of {bucket} differ at {url} ({in_doubt}), such as {}; `undercroft replicate verify {bucket}` lists \
-             them, and `undercroft replicate resync {bucket}` sends them",
+             them, and `undercroft replicate resync {bucket}` sends them, expired ones only with --revive",
             doubts.first()?
         ))
     }
@@ -361,7 +361,7 @@ impl LinkInfo {
     fn new(link @ LinkStatus { target, progress, .. }: &LinkStatus) -> Self {
         let rules = link.rules();
         let (progress, state) = (progress.as_ref(), progress.as_ref().map(|it| &it.state));
-        let refused = state.and_then(|state| state.refused.as_ref());
+        let refused = state.and_then(feed::ConsumerState::given_up);
         let parked = progress.map(|it| it.parked.clone()).unwrap_or_default();
         let word = match progress {
             None => "unused",

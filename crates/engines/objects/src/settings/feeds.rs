@@ -318,7 +318,9 @@ impl Engine {
         if deciding.iter().any(|rule| facts.failed_slots >> rule.slot & 1 == 1) {
             return Ok(Some(ReplicationStatus::Failed));
         }
-        deciding.retain(|rule| rule.covers(facts.written_under));
+        let is_covered = deciding.iter().any(|rule| rule.covers(facts.written_under));
+        // A version from before the last edit of its rule may still wait in the feed.
+        deciding.retain(|rule| facts.written_under > 0 || rule.covers(facts.written_under));
         if deciding.is_empty() {
             return Ok(None);
         }
@@ -329,11 +331,10 @@ impl Engine {
             &names,
             revision,
         );
-        Ok(Some(if is_pending.await? {
-            ReplicationStatus::Pending
-        } else {
-            ReplicationStatus::Completed
-        }))
+        if is_pending.await? {
+            return Ok(Some(ReplicationStatus::Pending));
+        }
+        Ok(is_covered.then_some(ReplicationStatus::Completed))
     }
 
     async fn stop_feeding(&self, home: Home, mut batch: Batch) -> Result<(), Failure> {

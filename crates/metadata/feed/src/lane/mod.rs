@@ -356,8 +356,6 @@ impl RunningLane {
     /// Stores the progress. Returns `false` if another machine, the keeper or an operator has moved it.
     async fn save(&mut self, must_check: bool) -> Result<bool, KvError> {
         self.state.cursor = self.window.cursor();
-        self.state.has_fallback_scan =
-            self.order.subscription.rescans && self.state.parking.is_some();
         if !self.has_backlog() && self.attempts.is_empty() {
             self.state.failure = None;
         }
@@ -372,11 +370,10 @@ impl RunningLane {
         if stored.cursor != self.saved.cursor {
             return Ok(false);
         }
-        let mut new = ConsumerState {
-            gap: stored.gap,
-            refused: stored.refused.clone(),
-            ..self.state.clone()
-        };
+        let mut new = self.state.clone();
+        new.gap = stored.gap;
+        new.refused.clone_from(&stored.refused);
+        new.renew_parked_notice();
         if !owns_scan {
             new.rescan.clone_from(&stored.rescan);
         }

@@ -103,25 +103,26 @@ async fn beyond_the_bound_stalled_entries_wait_in_the_feed() {
 }
 
 #[tokio::test]
-async fn a_release_without_parking_finds_a_scan_that_covers_the_parked_entry() {
+async fn a_release_without_parking_counts_a_parked_entry_and_leaves_it_for_the_upgrade() {
     let mut bed = TestBed::tuned(true, FeedTuning::SMALL).await;
     bed.answer(1..2, &refused());
     bed.append(0..3).await;
     let status = bed.reach(|it| it.pending == 0).await;
-    assert_eq!(status.state.rescan, None);
+    assert_eq!(status.state.given_up(), None);
     let key = ConsumerState::key(FEED, "test.one").expect("a key");
     let stored = bed.store.kv.get(&key).await.expect("a read").expect("a record");
     let mut fields: BTreeMap<String, Value> = serde_json::from_slice(&stored.value).expect("JSON");
-    assert_eq!(fields["rescan"]["after"], status.parked.first[0].work.revision.0 - 1);
+    assert_eq!(fields["rescan"], Value::Null);
+    assert_eq!(fields["refused"]["count"], 1);
     let known = ["v", "cursor", "failure", "gap", "rescan", "refused"];
     fields.retain(|name, _| known.contains(&name.as_str()));
     bed.replace_worker();
     let mut batch = Batch::default();
     batch.put(key, serde_json::to_vec(&fields).expect("JSON"));
     assert!(bed.store.commit(batch).await.expect("it commits"));
-    bed.reach(|it| it.state.rescan.is_none() && it.state.has_fallback_scan).await;
+    bed.reach(|it| it.state.parking.is_some()).await;
     bed.receiver.faults.lock().clear();
-    bed.reach(|it| it.parked.refused == 0 && !it.state.has_fallback_scan).await;
+    bed.reach(|it| it.parked.refused == 0 && it.state.refused.is_none()).await;
     assert_eq!(bed.arrived(), [0, 1, 2]);
 }
 

@@ -142,6 +142,25 @@ class Links(ConsoleCase):
         self.assert_shows(self.console.get("/cluster/replication"), "2 versions in doubt")
         self.assertRegex(SITE.run("replicate", "verify", self.bucket).stdout, "retyped.*other headers")
 
+    def edit_rule(self, **changes: object) -> None:
+        rules = self.s3.get_bucket_replication(Bucket=self.bucket)["ReplicationConfiguration"]
+        rules["Rules"][0] |= changes
+        self.s3.put_bucket_replication(Bucket=self.bucket, ReplicationConfiguration=rules)
+
+    def test_an_edited_rule_sends_no_withheld_marker_and_spares_what_waits(self) -> None:
+        self.link("--only-new")
+        self.edit_rule(DeleteMarkerReplication={"Status": "Disabled"})
+        self.s3.delete_object(Bucket=self.bucket, Key="deleted")
+        self.await_all()
+        self.edit_rule(DeleteMarkerReplication={"Status": "Enabled"})
+        self.put("later")
+        self.await_link(lambda link: link["comparison"] and link["comparison"]["compared"])
+        self.assertEqual(self.keys_in(self.copy), ["later"])
+        self.line.is_cut = True
+        self.put("waiting")
+        self.edit_rule(Filter={"Prefix": "w"})
+        self.assertEqual(self.status("waiting"), "PENDING")
+
     def test_verify_names_the_tags_that_a_target_cannot_store(self) -> None:
         self.put("k", b"x", Tagging="t=1")
         with self.line.refusing(Refusal(501, "NotImplemented", lambda it: b"tagging" in it.raw)):
