@@ -25,7 +25,9 @@ use crate::plan::Permit;
 use crate::report::Severity;
 use crate::stores::folder::FolderStore;
 use crate::stores::server::ServerStore;
-use crate::stores::{ByteStream, ListedVersion, MirrorTarget, NULL_ID, StoreKind};
+use crate::stores::{
+    ByteStream, ListedVersion, MirrorTarget, NULL_ID, ObjectStore as _, StoreKind,
+};
 
 const ENCRYPTION: &str = "x-amz-server-side-encryption";
 
@@ -140,6 +142,7 @@ impl VersionCopy<'_> {
             etag: receipt.etag,
             ..ListedVersion::default()
         };
+        Box::pin(upload.name_dropped_header(&copy)).await;
         if description.md5.is_some()
             && description.md5 != parse_etag(&receipt.sent_etag).map(|it| it.md5)
         {
@@ -227,9 +230,12 @@ impl VersionCopy<'_> {
         md5: Option<[u8; 16]>,
         checksum: Option<UploadChecksum>,
     ) -> UploadDescription {
-        // Older servers ignore this algorithm instead of refusing it.
-        let is_taken = |it: &UploadChecksum| {
-            self.pair.job.target_kind == StoreKind::Undercroft || it.algorithm != "crc64nvme"
+        let is_taken = |it: &UploadChecksum| match self.pair.job.target_kind {
+            StoreKind::Undercroft => true,
+            // Garage serves a composite checksum as that of the bytes, so that SDKs reject each download.
+            StoreKind::S3 if !it.is_full_object => false,
+            // Older servers ignore this algorithm instead of refusing it.
+            _ => it.algorithm != "crc64nvme",
         };
         UploadDescription {
             len: self.version.size,
@@ -342,6 +348,29 @@ impl VersionUpload<'_> {
             request = request.header("x-amz-storage-class", class);
         }
         if self.demands_encryption { request.header(ENCRYPTION, "AES256") } else { request }
+    }
+
+    /// Other servers may silently drop a header that listings do not show, so only a request can tell.
+    async fn name_dropped_header(&self, written: &ListedVersion) {
+        let Self { copy, server, details, .. } = self;
+        if server.kind == StoreKind::Undercroft
+            || details.unlisted_difference(&VersionDetails::default()).is_none()
+        {
+            return;
+        }
+        match retry(&*server.clock, || server.describe(&copy.pair.to, written)).await {
+            Ok(stored) => {
+                if let Some(name) = details.unlisted_difference(&stored) {
+                    copy.remark(
+                        Severity::Left,
+                        &format!("the target has not kept its header `{name}`"),
+                    );
+                }
+            }
+            Err(fault) => {
+                copy.remark(Severity::Left, &format!("its headers could not be read back: {fault}"))
+            }
+        }
     }
 
     /// Names the losses that no later comparison shows. Those of tags and active locks it does show.

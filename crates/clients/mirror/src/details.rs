@@ -168,6 +168,14 @@ impl VersionDetails {
         self.headers == other.headers || comparable(self) == comparable(other)
     }
 
+    /// A header that listings do not show, and in which the two differ.
+    pub(crate) fn unlisted_difference(&self, other: &Self) -> Option<&'static str> {
+        HEADERS[5..]
+            .iter()
+            .copied()
+            .find(|name| self.headers.get(*name) != other.headers.get(*name))
+    }
+
     /// Whether it may have anything that a file cannot keep.
     pub(crate) fn exceeds_file(&self) -> bool {
         self.headers.keys().any(|name| name != HEADERS[0])

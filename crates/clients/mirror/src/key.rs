@@ -386,13 +386,35 @@ impl KeyPair<'_> {
         }
         let mut wanted = self.details(&**source, &self.from, version).await?;
         let mut stored = self.details(&**target, &self.to, other).await?;
-        // Listings spell some headers otherwise than replies do.
-        if !wanted.has_headers_of(&stored) {
-            wanted = self.describe(&**source, &self.from, version).await?;
-            stored = self.describe(&**target, &self.to, other).await?;
-            if !wanted.has_headers_of(&stored) {
+        let is_rewritten = !self.job.keeps_versions() && version.date_ns > other.date_ns;
+        // Listings omit some headers, and spell others otherwise than replies do.
+        if is_rewritten
+            || self.pass.mode == PassMode::Verify
+            || !wanted.has_headers_of(&stored)
+            || wanted.unlisted_difference(&stored).is_some()
+        {
+            if version.details.is_some() {
+                wanted = self.describe(&**source, &self.from, version).await?;
+            }
+            if other.details.is_some() {
+                stored = self.describe(&**target, &self.to, other).await?;
+            }
+            let header = wanted.unlisted_difference(&stored);
+            if !wanted.has_headers_of(&stored) || (is_rewritten && header.is_some()) {
                 return Ok(Some(Mismatch::Metadata));
             }
+            // Some servers drop or respell these, so another copy would not help.
+            if let Some(name) = header {
+                self.note(
+                    Severity::Left,
+                    &format!("its header `{name}` differs in the target"),
+                    version,
+                );
+            }
+        }
+        if self.job.target_kind == StoreKind::S3 && wanted.class.is_some() && stored.class.is_none()
+        {
+            self.note(Severity::Note, "its copy has the target's default storage class", version);
         }
         if wanted.has_reserved_tags {
             self.note(Severity::Left, "its tags that begin with `aws:` are reserved", version);

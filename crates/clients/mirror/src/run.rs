@@ -151,7 +151,7 @@ pub async fn run(
     if options.deletes
         && !options.allows_empty_source
         && source.kind() == StoreKind::Folder
-        && source.buckets().await?.is_empty()
+        && source.buckets().await?.iter().all(|name| name.starts_with('.'))
     {
         let message = format!("{EMPTY_DIRECTORY}. Nothing was changed");
         return Err(MirrorFault::new(FaultKind::Refused, message));
@@ -427,6 +427,9 @@ impl MirrorJob {
 
     /// Refuses places that overlap, and creates the target's bucket. Returns whether that has versioning.
     async fn prepare(&self, pair: &BucketPair, findings: &mut Findings) -> MirrorResult<bool> {
+        if self.source.kind() == StoreKind::Folder {
+            self.source.require(&pair.from).await?;
+        }
         let is_checked = self.apart.lock().contains(&pair.name());
         if !is_checked {
             let BucketPair { from, to, .. } = pair;

@@ -192,3 +192,18 @@ async fn a_key_that_the_target_takes_for_another_is_not_written() {
     mirror(source.place(), target.place(), PLAIN).await.assert(3, "slashes");
     assert_eq!(target.contents(), ["a/b=2"]);
 }
+
+#[tokio::test]
+async fn a_header_that_listings_omit_is_copied_or_named() {
+    const REDIRECT: &str = "x-amz-website-redirect-location";
+    let older = MockVersion { date: "2019-01-01T00:00:00Z".to_owned(), ..object("k", "1") };
+    let source = MockServer::new(S3, &[object("k", "1").with(REDIRECT, "/new")]);
+    let target = MockServer::new(S3, &[older.with(REDIRECT, "/old")]);
+    mirror(source.place(), target.place(), PLAIN).await.assert(0, "");
+    assert_eq!(target.header(REDIRECT).as_deref(), Some("/new"));
+    // The mock drops this one.
+    let source = MockServer::new(S3, &[object("j", "1").with("expires", "0")]);
+    let target = MockServer::new(Minio, &[]);
+    mirror(source.place(), target.place(), PLAIN).await.assert(3, "not kept its header `expires`");
+    mirror(source.place(), target.place(), VERIFY).await.assert(3, "`expires` differs");
+}

@@ -6,7 +6,7 @@ use std::time::SystemTime;
 
 use tempfile::TempDir;
 
-use super::mock::{MockServer, object};
+use super::mock::{MockServer, object, reply};
 use super::{DELETE, PLAIN, folder, mirror, network};
 use crate::StoreKind::S3;
 use crate::report::Findings;
@@ -98,4 +98,16 @@ async fn emptied_folders_go_and_block_no_file() {
     mirror(source.place(), folder(&dir), DELETE).await.assert(0, "");
     assert!(dir.path().join("empty").is_file() && dir.path().join("sub").is_file());
     assert!(!dir.path().join("gone").exists());
+}
+
+#[tokio::test]
+async fn hidden_names_at_the_top_are_named() {
+    let dir = files(&["bucket/a", ".hidden/a", ".env"]);
+    let target = MockServer::new(S3, &[]);
+    let buckets = "<ListAllMyBucketsResult><Buckets/></ListAllMyBucketsResult>";
+    target.habit(move |it, _| (it.path == "/").then(|| reply(buckets)));
+    let outcome = mirror(folder(&dir), target.place_at(""), PLAIN).await;
+    outcome.assert(3, ".hidden");
+    outcome.assert(3, ".env");
+    assert_eq!(target.contents(), ["a=1"]);
 }

@@ -372,17 +372,26 @@ impl ObjectStore for FolderStore {
                 .collect::<io::Result<Vec<_>>>()
         });
         let mut names = names.map_err(fault)?;
-        names.retain(|name| !name.starts_with('.') && name != "lost+found");
+        names.retain(|name| name != SYSTEM_FOLDER && name != "lost+found");
         names.sort();
         Ok(names)
     }
 
     async fn require(&self, at: &KeyAddress) -> MirrorResult<()> {
+        if at.bucket.starts_with('.') {
+            return Err(MirrorFault::new(
+                FaultKind::Impossible,
+                "no bucket's name can begin with a dot",
+            ));
+        }
         let refusal = MirrorFault::new(
             FaultKind::Impossible,
             "it is a file, and only a folder can stand for a bucket",
         );
-        self.path_of(at)?.is_dir().then_some(()).ok_or(refusal)
+        let facts = fs::metadata(self.path_of(at)?).map_err(|error| {
+            MirrorFault::new(FaultKind::Refused, format!("the folder cannot be read: {error}"))
+        })?;
+        facts.is_dir().then_some(()).ok_or(refusal)
     }
 
     fn list(self: Arc<Self>, from: KeyAddress) -> BoxStream<'static, MirrorResult<ListedEntry>> {

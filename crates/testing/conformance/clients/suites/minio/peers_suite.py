@@ -11,7 +11,9 @@ from harness.peers import garage, seaweedfs
 from harness.sigv4 import Identity
 
 # More than a page of 1,000, which ends inside this folder: SeaweedFS then skips `logs-old` in its listing of versions.
-MANY = {f"logs/{number:04}": data(20, number) for number in range(5000 if SOAK else 1010)}
+MANY = {
+    f"logs/{number:04}": data(20, number) for number in range(5000 if SOAK else 1010)
+}
 ODD_NAMES = [
     "a b+c%2F&<>'\".txt",
     "ü/😀",
@@ -28,13 +30,21 @@ ODD_NAMES = [
     "logs-old/2",
     "logs.2",
 ]
-HEADERS = {"ContentType": "text/x-a", "CacheControl": "no-cache", "Metadata": {"colour": "dark red"}}
+HEADERS = {
+    "ContentType": "text/x-a",
+    "CacheControl": "no-cache",
+    "Metadata": {"colour": "dark red"},
+}
 
 
 def fill(s3: Any) -> dict[str, bytes]:
     s3.create_bucket(Bucket="first")
     # Above 8 MiB, boto3 uploads in parts with checksums, and SeaweedFS splits a single PUT.
-    bodies = MANY | {name: name.encode() for name in ODD_NAMES} | {"empty": b"", "whole": data(9 * MIB)}
+    bodies = (
+        MANY
+        | {name: name.encode() for name in ODD_NAMES}
+        | {"empty": b"", "whole": data(9 * MIB)}
+    )
     for name, body in bodies.items():
         s3.put_object(Bucket="first", Key=name, Body=body)
     bodies["parts"] = data(9 * MIB, 1)
@@ -42,19 +52,27 @@ def fill(s3: Any) -> dict[str, bytes]:
     return bodies
 
 
-def sizes(s3: Any, bucket: str) -> dict[str, int]:
+def listed(s3: Any, bucket: str, field: str) -> dict[str, Any]:
     pages = s3.get_paginator("list_objects_v2").paginate(Bucket=bucket)
-    return {it["Key"]: it["Size"] for page in pages for it in page.get("Contents", [])}
+    return {it["Key"]: it[field] for page in pages for it in page.get("Contents", [])}
 
 
 class RoundTrip(unittest.TestCase):
-    def assert_holds(self, s3: Any, bucket: str, bodies: dict[str, bytes], to_read: set[str]) -> None:
+    def assert_holds(
+        self, s3: Any, bucket: str, bodies: dict[str, bytes], to_read: set[str]
+    ) -> None:
         expected = {name: len(body) for name, body in bodies.items()}
-        self.assertEqual(sizes(s3, bucket).items() ^ expected.items(), set())
+        self.assertEqual(listed(s3, bucket, "Size").items() ^ expected.items(), set())
         for name in to_read:
-            self.assertEqual(md5(s3.get_object(Bucket=bucket, Key=name)["Body"].read()), md5(bodies[name]), name)
+            self.assertEqual(
+                md5(s3.get_object(Bucket=bucket, Key=name)["Body"].read()),
+                md5(bodies[name]),
+                name,
+            )
         head = s3.head_object(Bucket=bucket, Key="parts")
-        head["Metadata"] = {name.lower(): value for name, value in head["Metadata"].items()}
+        head["Metadata"] = {
+            name.lower(): value for name, value in head["Metadata"].items()
+        }
         self.assertEqual({name: head.get(name) for name in HEADERS}, HEADERS)
 
     def round_trip(self, peer: Store, ours: Store) -> None:
@@ -72,20 +90,44 @@ class RoundTrip(unittest.TestCase):
         del bodies["logs-old/2"]
         peer.s3.delete_object(Bucket="first", Key="logs-old/2")
         prefix = "" if SOAK else "/logs-old"
-        self.assertEqual(copied(f"peer/first{prefix}", "ours", "--delete", "--verify"), 1)
-        self.assertEqual(copied(f"ours/first{prefix}", f"peer/second{prefix}", "--delete", "--verify"), 1)
-        # The second copy was made from the first, so its bytes vouch for both.
+        self.assertEqual(
+            copied(f"peer/first{prefix}", "ours", "--delete", "--verify"), 1
+        )
+        self.assertEqual(
+            copied(
+                f"ours/first{prefix}", f"peer/second{prefix}", "--delete", "--verify"
+            ),
+            1,
+        )
+        # The second copy was made from the first, and the peer has computed its ETags, so they vouch for both.
+        etags = listed(peer.s3, "second", "ETag")
+        self.assertEqual(
+            [
+                name
+                for name, body in MANY.items()
+                if md5(body) not in etags.get(name, "")
+            ],
+            [],
+        )
         self.assert_holds(ours.s3, "first", bodies, bodies.keys() - MANY.keys())
-        self.assert_holds(peer.s3, "second", bodies, set(bodies))
+        self.assert_holds(
+            peer.s3,
+            "second",
+            bodies,
+            set(bodies) if SOAK else bodies.keys() - MANY.keys(),
+        )
 
     def test_minio(self) -> None:
         root = Identity("minio.admin", "not-a-secret", "eu-west-1")
-        with minio("drive", root, MINIO_SITE_REGION=root.region) as peer, undercroft() as ours:
+        with (
+            minio("drive", root, MINIO_SITE_REGION=root.region) as peer,
+            undercroft() as ours,
+        ):
             # MinIO lists its buckets for any region, and refuses only the later requests.
             peer.s3.create_bucket(Bucket="regional")
             peer.s3.put_object(Bucket="regional", Key="k", Body=b"x")
             mirror("peer", "ours", "--no-users", peer=peer, ours=ours)
-            self.assertEqual(sizes(ours.s3, "regional"), {"k": 1})
+            self.assertEqual(listed(ours.s3, "regional", "Size"), {"k": 1})
             self.round_trip(peer, ours)
 
     def test_garage(self) -> None:
@@ -98,11 +140,16 @@ class RoundTrip(unittest.TestCase):
             name = {"Bucket": "history", "Key": "k"}
             peer.s3.create_bucket(Bucket="history")
             peer.s3.put_object(**name, Body=b"before versioning")
-            peer.s3.put_bucket_versioning(Bucket="history", VersioningConfiguration={"Status": "Enabled"})
+            peer.s3.put_bucket_versioning(
+                Bucket="history", VersioningConfiguration={"Status": "Enabled"}
+            )
             peer.s3.put_object(**name, Body=b"after")
             mirror("peer/history", "ours", peer=peer, ours=ours)
             self.assertEqual(ours.s3.get_object(**name)["Body"].read(), b"after")
-            self.assertEqual(ours.s3.get_object(**name, VersionId="null")["Body"].read(), b"before versioning")
+            self.assertEqual(
+                ours.s3.get_object(**name, VersionId="null")["Body"].read(),
+                b"before versioning",
+            )
 
 
 if __name__ == "__main__":
