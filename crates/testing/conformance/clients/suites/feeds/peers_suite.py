@@ -1,11 +1,11 @@
-"""Replication of one bucket to MinIO, Garage and SeaweedFS at once. boto3 writes the objects and judges the replicas."""
+"""Replication of one bucket to MinIO, Garage and SeaweedFS at once. boto3 writes the samples and judges the replicas."""
 
 import io
 import os
 from typing import Any
 
 from harness.cases import Case, main
-from harness.common import ENDPOINT, MIB, SOAK, data, md5
+from harness.common import ENDPOINT, MIB, SOAK, data, md5, put_all
 from harness.feeds import Site, wait_for
 from harness.moves import Store, minio
 from harness.peers import garage, seaweedfs
@@ -28,9 +28,10 @@ class Peers(Case):
             self.write(folder + name, name.encode())
         self.write(f"{folder}empty", b"")
         self.write(f"{folder}tagged", data(2 * MIB), Tagging="t=1", **HEADERS)
+
+    def write_in_parts(self, key: str) -> None:
         # Above 8 MiB, boto3 uploads in parts with checksums.
-        key = f"{folder}parts"
-        self.bodies[key] = data(9 * MIB, len(folder))
+        self.bodies[key] = data(9 * MIB)
         self.s3.upload_fileobj(io.BytesIO(self.bodies[key]), self.bucket, key, dict(HEADERS))
 
     def change_and_delete(self) -> None:
@@ -61,7 +62,7 @@ class Peers(Case):
             if key not in UNREAD:
                 digest = md5(peer.s3.get_object(Bucket=self.bucket, Key=key)["Body"].read())
             self.assertEqual(digest, md5(self.bodies[key]), key)
-        for key in ("parts", "new/parts", "tagged", "100%"):
+        for key in ("parts", "tagged", "100%"):
             head = peer.s3.head_object(Bucket=self.bucket, Key=key)
             head["Metadata"] = {field.lower(): value for field, value in head["Metadata"].items()}
             self.assertEqual({field: head.get(field) for field in HEADERS}, HEADERS, key)
@@ -71,15 +72,15 @@ class Peers(Case):
     def test_old_and_new_objects_arrive_and_a_refused_key_is_named(self) -> None:
         servers = {"minio": minio("minio-drive"), "garage": garage(), "seaweedfs": seaweedfs()}
         peers = {name: self.enterContext(server) for name, server in servers.items()}
-        self.bodies: dict[str, bytes] = {}
-        for key, body in (MANY | {DOUBLE_SLASH: b"odd"}).items():
-            self.write(key, body)
+        self.bodies = MANY | {DOUBLE_SLASH: b"odd"}
+        put_all(self.bucket, ((key, [], body) for key, body in self.bodies.items()))
         self.write_samples("")
         with self.assertRaisesRegex(AssertionError, "stderr=.*version"):
             HERE.replicate(self.bucket, f"{peers['garage'].url}/backup", "--keep-deleted", key=peers["garage"].root)
         for name, peer in peers.items():
             HERE.replicate(self.bucket, f"{peer.url}/{self.bucket}", "--name", name, key=peer.root)
         self.write_samples("new/")
+        self.write_in_parts("parts")
         self.catch_up()
         self.change_and_delete()
         self.catch_up()

@@ -6,17 +6,27 @@ import dataclasses
 import itertools
 import sys
 import tempfile
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
+from typing import NamedTuple
 
 from .features import GROUP_SEEDS, Servers
 from .group import Group
 from .round import Round
 
-USUAL_SEEDS = (0, 1, 2, 3, 10, 11, 12, 13)
+# The seeds of `make test`. Each of them finds another fault of version 0.3.
+USUAL_SEEDS = (2, 5, 8, 9, 11, 17)
 
 
-def play(seeds: list[int], arguments: argparse.Namespace) -> list[Round]:
+class Outcome(NamedTuple):
+    seed: int
+    has_failed: bool
+    counts: collections.Counter[str]
+
+
+def play(seeds: list[int], arguments: argparse.Namespace) -> list[Outcome]:
+    # The threads yield at each request. By default, each one that waits for its turn wakes 200 times a second.
+    sys.setswitchinterval(1)
     servers = Servers.draw(seeds[0] // GROUP_SEEDS)
     database = vars(arguments).get(servers.engine)
     if not database:
@@ -31,7 +41,7 @@ def play(seeds: list[int], arguments: argparse.Namespace) -> list[Round]:
         finally:
             for round in group.rounds:
                 report(round, servers, arguments.verbose)
-    return group.rounds
+    return [Outcome(it.seed, bool(it.failure), it.counts) for it in group.rounds]
 
 
 def report(round: Round, servers: Servers, is_verbose: bool) -> None:
@@ -53,12 +63,13 @@ def main() -> None:
     arguments = parser.parse_args()
     seeds = sorted({first + number for first in arguments.seed for number in range(arguments.rounds)})
     groups = [list(group) for _, group in itertools.groupby(seeds, lambda seed: seed // GROUP_SEEDS)]
-    with ThreadPoolExecutor(arguments.at_once) as pool:
-        rounds = list(itertools.chain.from_iterable(pool.map(lambda group: play(group, arguments), groups)))
-    failed = [it.seed for it in rounds if it.failure]
+    with ProcessPoolExecutor(arguments.at_once) as pool:
+        rounds = list(itertools.chain.from_iterable(pool.map(play, groups, itertools.repeat(arguments))))
+    failed = [it.seed for it in rounds if it.has_failed]
     counts = sum((it.counts for it in rounds), collections.Counter())
     print(f"{len(failed)} of {len(rounds)} rounds failed {failed}; steps: {dict(sorted(counts.items()))}")
     sys.exit(bool(failed))
 
 
-main()
+if __name__ == "__main__":
+    main()

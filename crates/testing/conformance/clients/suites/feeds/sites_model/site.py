@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from harness import sigv4
-from suites.operate.operator_model.machine import ADDRESS, Machine, eventually, expect
+from suites.operate.operator_model.machine import ADDRESS, PATIENCE_S, Machine, eventually, expect
 
 from .features import Servers
 
@@ -41,7 +41,7 @@ class Site(Machine):
     def start(self) -> None:
         words = ["dev", "--nodes=1", f"--lifecycle-day={SHORT_DAY_S}s"] if self.servers.has_short_days else ["serve"]
         words += [f"--{face}-listen={ADDRESS}:0" for face in ("s3", "tables", "admin")]
-        words += ["--console-listen=off", "--allow-outbound=127.0.0.1"]
+        words += ["--console-listen=off", "--log-level=error", "--allow-outbound=127.0.0.1"]
         if self.servers.has_short_feeds:
             words.append(f"--feed-limit={SHORT_FEED_ENTRIES}")
         if self.has_small_windows:
@@ -76,8 +76,10 @@ class Site(Machine):
         headers = {"authorization": f"Bearer {ADMIN_TOKEN}"}
         if method == "GET":
             query = [(name, str(value)) for name, value in fields.items() if value]
-            return sigv4.ask(self.admin_host, sigv4.Request(method, path, query, headers))
-        return sigv4.ask(self.admin_host, sigv4.Request(method, path, (), headers, json.dumps(fields).encode()))
+            request = sigv4.Request(method, path, query, headers)
+        else:
+            request = sigv4.Request(method, path, (), headers, json.dumps(fields).encode())
+        return sigv4.ask(self.admin_host, request, PATIENCE_S)
 
     def admin(self, method: str, path: str, **fields: object) -> Any:
         answer = self.try_admin(method, path, **fields)
