@@ -110,6 +110,8 @@ fn class_of(error: &SendError, effect: SendEffect) -> ParkingClass {
         SendError::Target(S3Error::Refused { status, code, message, .. }) => {
             match status.as_u16() {
                 _ if PASSING_CODES.contains(&code.as_str()) => false,
+                // The target's encryption key fails every object alike.
+                _ if code.to_ascii_uppercase().contains("KMS") => false,
                 // Targets deny deletions on purpose. A denied object has no second copy, which must degrade health.
                 403 => effect == SendEffect::Deletes || message.contains("object lock"),
                 400 | 405 | 409 | 414 | 431 | 501 => true,
@@ -129,6 +131,7 @@ mod tests {
         for (status, code, effect, class) in [
             (400, "", SendEffect::Stores, ParkingClass::Refused),
             (400, "InvalidPart", SendEffect::Stores, ParkingClass::Stalled),
+            (400, "KMS.DisabledException", SendEffect::Stores, ParkingClass::Stalled),
             (403, "AccessDenied", SendEffect::Deletes, ParkingClass::Refused),
             (403, "AccessDenied", SendEffect::Stores, ParkingClass::Stalled),
             (403, "SignatureDoesNotMatch", SendEffect::Deletes, ParkingClass::Stalled),

@@ -18,8 +18,7 @@ use crate::link::{Evidence, SendError, SendOutcome, SendReason, TargetState};
 use crate::sink::LinkSink;
 use crate::task::{LinkTask, TaskKind};
 
-const DELETED: &str =
-    "the target has deleted it: delete it here too, or run `undercroft replicate resync --revive`";
+const DELETED: &str = "the target has deleted it, so this may be the last copy: `undercroft replicate resync --revive` sends it";
 const SUPERSEDED: &str = "it is no longer current, and this target cannot store a version beneath another: \
                           it stays here until you delete it";
 

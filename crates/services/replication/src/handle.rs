@@ -72,6 +72,33 @@ pub struct RuleOptions {
     pub only_new: Option<bool>,
 }
 
+impl NewLink {
+    /// The target that the request means. An omitted name must not add a second link to a backup, without its options.
+    fn target_name(
+        &self,
+        url: &str,
+        remote: &str,
+        links: &[LinkStatus],
+    ) -> Result<String, ReplicationError> {
+        if let Some(name) = &self.name {
+            return Ok(name.clone());
+        }
+        let targets = || links.iter().map(|link| &link.target);
+        let at_url = Vec::from_iter(targets().filter(|it| it.url == url));
+        if let [only] = at_url[..] {
+            return Ok(only.name.clone());
+        }
+        let may_have_moved =
+            self.replaces && targets().any(|it| it.url.rsplit('/').next() == Some(remote));
+        if (may_have_moved || !at_url.is_empty()) && targets().all(|it| it.name != remote) {
+            return Err(ReplicationError::invalid(
+                "this may be a target that has another name: give --name, which `undercroft replicate list` shows",
+            ));
+        }
+        Ok(remote.to_owned())
+    }
+}
+
 impl RuleOptions {
     fn apply(&self, all: &mut ReplicationRules, name: &str, limits: &TargetLimits) {
         if !all.rules.iter().any(|rule| rule.destination == name) {
@@ -130,19 +157,19 @@ impl Replication {
     #[runtime::boxed]
     pub async fn add(&self, new: NewLink) -> Result<ReplicationTarget, ReplicationError> {
         let (source, (endpoint, remote)) = (self.source(&new.bucket).await?, split_url(&new.url)?);
-        let (bucket_id, name) =
-            (source.resource().id, new.name.clone().unwrap_or_else(|| remote.clone()));
+        let bucket_id = source.resource().id;
         if new.bandwidth.is_some_and(|it| (1..BANDWIDTH_MIN).contains(&it)) {
             return Err(ReplicationError::invalid("the bandwidth must be at least 64KiB a second"));
         }
-        let is_former =
-            |it: &LinkStatus| it.target.bucket_id == bucket_id && it.target.name == name;
-        let former = self.links().await?.into_iter().find(is_former);
+        let url = format!("{}/{remote}", endpoint.origin());
+        let mut links = self.links().await?;
+        links.retain(|it| it.target.bucket_id == bucket_id);
+        let name = new.target_name(&url, &remote, &links)?;
+        let former = links.into_iter().find(|it| it.target.name == name);
         if former.is_some() && !new.replaces {
             return Err(ReplicationError::Exists(name));
         }
         let has_lock = self.engine.prepare_replication(&source, false).await?;
-        let url = format!("{}/{remote}", endpoint.origin());
         let same = former.as_ref().map(|it| &it.target).filter(|it| it.url == url);
         let region = new.region.as_deref().or(same.map(|it| &*it.region));
         let region = region.unwrap_or(self.engine.region()).to_owned();

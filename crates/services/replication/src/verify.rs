@@ -1,6 +1,7 @@
 //! Compares both sides of a link, a page at a time: first each version of the source with the target's answer to HEAD,
 //! then the target's listing with the source. It reads bodies only where the target's ETag is no digest.
 
+use bucket_rules::ReplicationRule;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use object_records::version::VersionName;
 use s3_client::{RemoteVersion, S3Error};
@@ -21,8 +22,10 @@ pub struct VerifyPage {
     pub compared: u64,
     /// The versions that differ.
     pub differences: Vec<VersionDifference>,
-    /// The versions that this kind of target cannot store, wholly or in part.
+    /// The differences that follow from the kind of the target or from the rules.
     pub omissions: Vec<VersionDifference>,
+    /// Describes what no page compares.
+    pub exclusions: Vec<String>,
     /// The position of the next page; `None` at the end.
     pub next: Option<String>,
 }
@@ -53,6 +56,10 @@ enum VersionFinding {
 
 fn unreadable(error: S3Error) -> ReplicationError {
     ReplicationError::Target("read the target", error)
+}
+
+fn mirrors_deletions(rule: &ReplicationRule) -> bool {
+    rule.deletes == Some(true) && rule.sends_markers()
 }
 
 fn nanos_of(text: &str) -> Option<i128> {
@@ -92,9 +99,35 @@ impl VerifyPage {
     fn before(next: Option<VerifyPosition>) -> Self {
         Self { next: next.and_then(|next| serde_json::to_string(&next).ok()), ..Self::default() }
     }
+
+    fn note(&mut self, finding: VersionFinding) {
+        match finding {
+            VersionFinding::Equal => {}
+            VersionFinding::Omission(omission) => self.omissions.push(omission),
+            VersionFinding::Difference(difference) => self.differences.push(difference),
+        }
+    }
 }
 
 impl OpenLink {
+    fn exclusions(&self) -> Vec<String> {
+        let rules = &self.rules.rules;
+        let mut exclusions = Vec::new();
+        if !rules.iter().any(|rule| rule.prefix.is_empty() && rule.tags.is_empty()) {
+            exclusions.push("objects outside the prefixes and tags of the rules".to_owned());
+        }
+        if !rules.iter().all(|rule| rule.sends_markers()) {
+            exclusions.push("delete markers that the rules keep back".to_owned());
+        }
+        if !self.keeps_ids() {
+            exclusions.push("noncurrent versions".to_owned());
+        }
+        if !self.keeps_ids() || !rules.iter().all(mirrors_deletions) {
+            exclusions.push("versions that only the target has".to_owned());
+        }
+        exclusions
+    }
+
     async fn verify_source(
         &self,
         after: ListingMark,
@@ -105,18 +138,15 @@ impl OpenLink {
             Some(_) => Some(VerifyPosition::Source(next)),
             None => self.keeps_ids().then_some(VerifyPosition::Target(None)),
         });
+        page.exclusions = self.exclusions();
         let prober = LinkProber::default();
         let listed = listing.versions.iter();
         let checks =
             Vec::from_iter(listed.map(|it| Box::pin(self.compare_own(&prober, it.key(), it.name))));
         let mut checks = stream::iter(checks).buffered(CONCURRENCY);
         while let Some(finding) = checks.try_next().await? {
-            match finding {
-                None => continue,
-                Some(VersionFinding::Equal) => {}
-                Some(VersionFinding::Omission(omission)) => page.omissions.push(omission),
-                Some(VersionFinding::Difference(difference)) => page.differences.push(difference),
-            }
+            let Some(finding) = finding else { continue };
+            page.note(finding);
             page.compared += 1;
         }
         Ok(page)
@@ -130,7 +160,7 @@ impl OpenLink {
         let checks =
             stream::iter(listing.versions).map(|listed| Box::pin(self.compare_listed(listed)));
         let findings: Vec<_> = checks.buffered(CONCURRENCY).try_collect().await?;
-        page.differences.extend(findings.into_iter().flatten());
+        findings.into_iter().flatten().for_each(|finding| page.note(finding));
         Ok(page)
     }
 
@@ -151,9 +181,9 @@ impl OpenLink {
         let differs = |what: &str| VersionFinding::Difference(named(what));
         if !found.is_head && !self.keeps_ids() {
             let has_failed = facts.failed_slots >> rule.slot & 1 == 1;
-            return Ok(
-                has_failed.then(|| VersionFinding::Omission(named("noncurrent, and only here")))
-            );
+            return Ok(has_failed.then(|| {
+                VersionFinding::Omission(named("noncurrent, and not replicated in full"))
+            }));
         }
         if found.needs_customer_key() {
             return Ok(Some(differs("never sent: only its writer has its key (SSE-C)")));
@@ -188,10 +218,10 @@ impl OpenLink {
     async fn compare_listed(
         &self,
         listed: RemoteVersion,
-    ) -> Result<Option<VersionDifference>, ReplicationError> {
+    ) -> Result<Option<VersionFinding>, ReplicationError> {
         let RemoteVersion { key, version_id, is_latest, last_modified, .. } = listed;
         let Some(rule) = self.rule_of_key(&key) else { return Ok(None) };
-        let is_mirror = rule.deletes == Some(true) && rule.sends_markers();
+        let is_mirror = mirrors_deletions(rule);
         let name = VersionName::parse(&version_id)
             .filter(|_| key.len() <= types::limits::OBJECT_KEY_MAX_BYTES);
         let found = match name {
@@ -199,6 +229,7 @@ impl OpenLink {
             None => None,
         };
         let date_s = nanos_of(&last_modified).map(|nanos| nanos / 1_000_000_000);
+        let is_current_only_there = is_latest && found.as_ref().is_none_or(|own| !own.is_head);
         let finding = match found {
             None => is_mirror.then_some("only at the target"),
             Some(own)
@@ -207,14 +238,20 @@ impl OpenLink {
             {
                 Some("other date")
             }
-            Some(own) => {
-                (is_mirror && is_latest && !own.is_head).then_some("current only at the target")
-            }
+            Some(_) => (is_mirror && is_current_only_there).then_some("current only at the target"),
         };
-        Ok(finding.map(|what| VersionDifference {
-            key,
-            version: version_id,
+        let named = |what: &str| VersionDifference {
+            key: key.clone(),
+            version: version_id.clone(),
             what: what.to_owned(),
-        }))
+        };
+        if let Some(what) = finding {
+            return Ok(Some(VersionFinding::Difference(named(what))));
+        }
+        // A backup keeps what was deleted here, but after a fail-over it would serve that in place of a live object.
+        let hides_object = is_current_only_there
+            && key.len() <= types::limits::OBJECT_KEY_MAX_BYTES
+            && self.read(&key, None).await?.is_some_and(|head| head.version.object().is_some());
+        Ok(hides_object.then(|| VersionFinding::Omission(named("current only at the target"))))
     }
 }

@@ -230,6 +230,9 @@ fn verify(LinkArgs { bucket, name, call }: &LinkArgs) -> anyhow::Result<()> {
         (differing, pages) = (differing + page.differences.len(), pages + 1);
         all.differences
             .extend(page.differences.into_iter().take(LISTED_MAX - all.differences.len()));
+        if pages == 1 {
+            all.exclusions = page.exclusions;
+        }
         all.omissions.extend(page.omissions.into_iter().take(LISTED_MAX - all.omissions.len()));
         (all.compared, all.is_behind, all.next) =
             (all.compared + page.compared, all.is_behind || page.is_behind, page.next);
@@ -246,7 +249,8 @@ fn verify(LinkArgs { bucket, name, call }: &LinkArgs) -> anyhow::Result<()> {
             "the link still has work: see `undercroft replicate list`, and verify again".to_owned()
         }
         false => format!(
-            "`undercroft replicate resync {bucket}` sends what the target lacks, except with SSE-C"
+            "`undercroft replicate resync {bucket}` sends what the target lacks, except with SSE-C. Add --revive for \
+             what it has deleted or expired"
         ),
     };
     ensure!(differing == 0, "versions that differ: {differing}; {remedy}");
@@ -261,12 +265,15 @@ impl Render for LinkComparison {
         table(self.differences.iter().chain(&self.omissions), out)?;
         let verdict = if !self.differences.is_empty() {
             ""
-        } else if self.omissions.is_empty() {
+        } else if !self.omissions.is_empty() {
+            "; the rules or the kind of the target allow the differences above"
+        } else if self.exclusions.is_empty() {
             "; both sides are equal"
         } else {
-            "; the target lacks only what is listed above, which it cannot store"
+            "; none of them differs"
         };
-        writeln!(out, "Compared {} versions{verdict}.", self.compared)
+        writeln!(out, "Compared {} versions{verdict}.", self.compared)?;
+        self.exclusions.iter().try_for_each(|what| writeln!(out, "Not compared: {what}."))
     }
 }
 

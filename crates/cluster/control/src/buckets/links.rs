@@ -175,9 +175,12 @@ pub struct LinkComparison {
     pub compared: u64,
     /// The versions that differ.
     pub differences: Vec<LinkDifference>,
-    /// The tags and the noncurrent versions that this kind of target cannot store.
+    /// The differences that follow from the kind of the target or from the rules, such as tags that it cannot store.
     #[serde(default)]
     pub omissions: Vec<LinkDifference>,
+    /// Describes what the comparison leaves out. The first page has them.
+    #[serde(default)]
+    pub exclusions: Vec<String>,
     /// Whether the link still has work, which may explain the differences.
     pub is_behind: bool,
     /// The position of the next page; null at the end.
@@ -284,6 +287,7 @@ impl Operation for VerifyLink {
             compared: page.compared,
             differences: page.differences.into_iter().map(LinkDifference::new).collect(),
             omissions: page.omissions.into_iter().map(LinkDifference::new).collect(),
+            exclusions: page.exclusions,
             is_behind,
             next: page.next,
         })

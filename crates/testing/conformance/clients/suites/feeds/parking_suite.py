@@ -71,7 +71,7 @@ class Links(ConsoleCase):
         self.assertEqual(self.status("bad-1"), "COMPLETED")
 
     def test_denied_removals_stop_nothing_and_keep_deleted_drops_them(self) -> None:
-        self.link()
+        self.link("--name", "vault")
         written = {key: self.put(key)["VersionId"] for key in BAD_KEYS}
         self.await_all()
         with self.line.refusing(Refusal(403, "AccessDenied", lambda it: it.method == "DELETE")):
@@ -82,6 +82,10 @@ class Links(ConsoleCase):
             SITE.replicate(self.bucket, f"{self.line.url}/{self.copy}", "--replace", "--keep-deleted")
             self.await_all()
         self.assertEqual(self.keys_in(self.copy), [*BAD_KEYS, "good"])
+        self.s3.delete_object(Bucket=self.copy, Key="good")
+        verified = SITE.ask("replicate", "verify", self.bucket)
+        self.assertEqual([it["key"] for it in verified["omissions"]], ["good"])
+        self.assertEqual(verified["exclusions"], ["versions that only the target has"])
 
     def test_a_rejected_key_stops_neither_the_first_copy_nor_verify(self) -> None:
         for key in "abcdef":
