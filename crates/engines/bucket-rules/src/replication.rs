@@ -103,9 +103,10 @@ impl ReplicationRules {
         )
     }
 
-    /// Carries over from `former` what the server has noted in unchanged rules. The others hold from `revision` on.
+    /// Carries over from `former` what the server has noted in unchanged rules. The others hold from `revision` on,
+    /// which follows that of the bucket's last change. They send removals from the revision `next_commit` on.
     /// Returns the destinations that must now get existing versions.
-    pub fn inherit(&mut self, former: &Self, revision: u64) -> BTreeSet<String> {
+    pub fn inherit(&mut self, former: &Self, revision: u64, next_commit: u64) -> BTreeSet<String> {
         let slot_of = |rule: &ReplicationRule| (rule.destination.clone(), rule.slot);
         let mut slots = BTreeMap::from_iter(former.rules.iter().map(slot_of));
         slots.retain(|name, _| self.rules.iter().any(|rule| rule.destination == *name));
@@ -115,8 +116,7 @@ impl ReplicationRules {
             rule.slot = *slots.entry(rule.destination.clone()).or_insert(free.unwrap_or_default());
             let same = former.rules.iter().find(|old| old.selects_like(rule));
             rule.since = same.map_or(revision, |old| old.since);
-            let deleting = same.filter(|old| old.deletes == Some(true));
-            rule.deletes_since = deleting.map_or(revision, |old| old.deletes_since);
+            rule.deletes_since = former.deletes_since(rule).unwrap_or(next_commit);
             let is_earlier = |old: &&ReplicationRule| match same {
                 Some(_) => old.selects_like(rule),
                 None => old.destination == rule.destination,
@@ -133,6 +133,18 @@ impl ReplicationRules {
             }
         }
         to_fill
+    }
+
+    /// The revision since which these rules have sent the removals of all keys that `new` selects.
+    fn deletes_since(&self, new: &ReplicationRule) -> Option<u64> {
+        let is_wider = |old: &&ReplicationRule| {
+            old.is_enabled
+                && old.destination == new.destination
+                && old.tags.is_empty()
+                && new.prefix.starts_with(&old.prefix)
+        };
+        let deciding = self.rules.iter().filter(is_wider).max_by_key(|old| old.priority)?;
+        (deciding.deletes == Some(true)).then_some(deciding.deletes_since)
     }
 
     /// The enabled rules of each destination.
@@ -177,7 +189,7 @@ mod tests {
     #[test]
     fn the_highest_priority_decides_for_each_destination() {
         let mut all = rules(&[("east", "", 1), ("west", "a/", 2), ("east", "a/b", 3)]);
-        all.inherit(&ReplicationRules::default(), 1);
+        all.inherit(&ReplicationRules::default(), 1, 6);
         let ids =
             |key| Vec::from_iter(all.deciding(key, &BTreeMap::new()).iter().map(|it| &*it.id));
         assert_eq!((ids("a/b"), ids("a/c"), ids("b")), (vec!["3", "2"], vec!["1", "2"], vec!["1"]));
@@ -186,12 +198,15 @@ mod tests {
     #[test]
     fn only_an_unchanged_rule_covers_older_versions() {
         let mut former = rules(&[("east", "a/", 1), ("west", "", 2)]);
-        former.inherit(&ReplicationRules::default(), 10);
+        former.inherit(&ReplicationRules::default(), 10, 15);
         let mut new = rules(&[("north", "", 1), ("west", "", 5), ("west", "b/", 6)]);
         (new.rules[0].existing, new.rules[1].deletes) = (Some(true), Some(true));
-        assert_eq!(new.inherit(&former, 20), BTreeSet::from(["north".to_owned()]));
+        assert_eq!(new.inherit(&former, 20, 25), BTreeSet::from(["north".to_owned()]));
         let noted = new.rules.iter().map(|it| (it.slot, it.covers(15), it.deletes_since));
-        assert_eq!(Vec::from_iter(noted), [(0, true, 20), (1, true, 20), (1, false, 20)]);
-        assert!(new.clone().inherit(&new, 30).is_empty());
+        assert_eq!(Vec::from_iter(noted), [(0, true, 25), (1, true, 25), (1, false, 25)]);
+        let mut narrowed = rules(&[("west", "a/", 1), ("west", "b/c", 2)]);
+        narrowed.inherit(&new, 30, 35);
+        assert_eq!(Vec::from_iter(narrowed.rules.iter().map(|it| it.deletes_since)), [25, 35]);
+        assert!(new.clone().inherit(&new, 30, 35).is_empty());
     }
 }

@@ -100,6 +100,12 @@ pub fn key(place: Place<'_>, name: VersionName) -> Key {
     version::versioned_key(place.home, Kind::Name, place.key, VersionId::new(!name.number()))
 }
 
+/// All names of an object's key.
+pub fn range_of_key(place: Place<'_>) -> KeyRange {
+    let bucket = place.home.bucket().to_bytes();
+    key::range(place.home.token(), Kind::Name, &[&bucket, &version::escaped(place.key)])
+}
+
 /// All names of a bucket.
 pub fn range(home: Home) -> KeyRange {
     key::range(home.token(), Kind::Name, &[&home.bucket().to_bytes()])

@@ -39,6 +39,8 @@ pub struct ReplicationFacts {
     pub failed_slots: u8,
     /// Set when an import has brought it, so that another bucket may have a version of the same id.
     pub is_imported: bool,
+    /// Set when that import has followed its removal. Other sites still remember the removal, and must take it back.
+    pub is_revived: bool,
 }
 
 /// The identity that a version has on the site that sends it.
@@ -213,6 +215,8 @@ pub(super) struct FactsWire {
     failed_slots: u32,
     #[prost(bool, tag = "7")]
     is_imported: bool,
+    #[prost(bool, tag = "8")]
+    is_revived: bool,
 }
 
 impl ReplicationFacts {
@@ -225,6 +229,7 @@ impl ReplicationFacts {
             has_foreign_etag: self.has_foreign_etag,
             failed_slots: self.failed_slots.into(),
             is_imported: self.is_imported,
+            is_revived: self.is_revived,
         })
     }
 
@@ -238,6 +243,7 @@ impl ReplicationFacts {
             has_foreign_etag: wire.has_foreign_etag,
             failed_slots: wire.failed_slots.try_into().ok()?,
             is_imported: wire.is_imported,
+            is_revived: wire.is_revived,
         })
     }
 }

@@ -143,6 +143,17 @@ pub enum ReplicaError {
     /// This site has removed the version.
     #[error("This version was deleted here, so it is not stored again.")]
     Removed,
+    /// A snapshot keeps the removed version under its id.
+    #[error(
+        "This version was deleted here, and a snapshot still keeps it under its id. Delete the snapshot, or copy the \
+         object from it."
+    )]
+    InSnapshot,
+    /// A removal may be older than the import that has brought the version back.
+    #[error(
+        "This version was imported again after its deletion, so it was kept. To remove it, delete it on this site."
+    )]
+    Revived,
     /// The key has the version already.
     #[error("This version is stored already.")]
     Stored,

@@ -207,7 +207,10 @@ pub(crate) fn error(error: ReplicaError) -> ApiError {
         ReplicaError::NotVersioned => Code::InvalidBucketState,
         // MinIO takes this answer as done.
         ReplicaError::Removed | ReplicaError::Stored => Code::PreconditionFailed,
-        ReplicaError::Differs | ReplicaError::UnusableId => Code::InvalidRequest,
+        ReplicaError::Differs
+        | ReplicaError::UnusableId
+        | ReplicaError::InSnapshot
+        | ReplicaError::Revived => Code::InvalidRequest,
         ReplicaError::ModeKept => Code::AccessDenied,
     };
     ApiError::with(code, error.to_string())

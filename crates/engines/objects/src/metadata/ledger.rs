@@ -42,6 +42,8 @@ pub(crate) struct Ledger {
     filed: BTreeSet<Candidate>,
     now: UnixMillis,
     cause: ChangeCause,
+    /// Set when the batch imports a version that this site has removed.
+    pub(crate) is_revival: bool,
     /// The entries for the bucket's feed.
     changes: Vec<Bytes>,
 }
@@ -55,6 +57,7 @@ impl Ledger {
             filed: BTreeSet::new(),
             now,
             cause: ChangeCause::Client,
+            is_revival: false,
             changes: Vec::new(),
         }
     }
@@ -196,11 +199,11 @@ impl Ledger {
             self.guard(Guard::Absent(place.kept_key(id)));
         }
         let mut new = new.placed(id, self.lineage(naming, is_head, null_version));
-        let ReplicationFacts { cause, written_under, .. } = self.new_facts();
+        let ReplicationFacts { cause, written_under, is_revived, .. } = self.new_facts();
         match &mut new {
             Version::Object(object) => {
                 object.replication =
-                    ReplicationFacts { cause, written_under, ..object.replication };
+                    ReplicationFacts { cause, written_under, is_revived, ..object.replication };
                 object.snapshot = self.new_head();
                 self.attach(place, object, bytes);
             }
@@ -235,6 +238,7 @@ impl Ledger {
         ReplicationFacts {
             cause: if is_noted { self.cause } else { ChangeCause::Client },
             written_under: replicated.map_or(0, |bucket| bucket.revision.0),
+            is_revived: self.is_revival,
             ..ReplicationFacts::default()
         }
     }
@@ -413,7 +417,12 @@ impl Ledger {
             || self.cause == ChangeCause::Replica
             || self.bucket.is_some_and(|it| it.is_replicated())
         {
-            self.bury(place, name, Some(old.version.id()), Some(VersionStamp::of(&old.version)));
+            self.bury(
+                place,
+                name,
+                Some(old.version.ordered_id()),
+                Some(VersionStamp::of(&old.version)),
+            );
             if is_expiry && old.is_head {
                 self.note_expired_marker(place, &old.version);
             }

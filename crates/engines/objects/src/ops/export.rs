@@ -12,7 +12,7 @@ use object_records::version::{Version, VersionName};
 use object_records::{Home, Place, Record as _};
 use tenancy::Authorized;
 use tenancy::action::ReplicateOwnBucket;
-use types::{BucketId, Revision};
+use types::{BucketId, Revision, VersionId};
 
 use crate::bodies::cache::ReadPath;
 use crate::engine::Engine;
@@ -234,6 +234,30 @@ impl Engine {
             record.removed.is_some_and(|(_, cause)| cause != ChangeCause::Lifecycle)
         });
         Ok(records)
+    }
+
+    /// The id of the newest object of `key` that lifecycle has removed, among the key's last removals. It takes no proof,
+    /// as [`Self::export_removals_of`].
+    ///
+    /// # Errors
+    /// [`Failure`].
+    #[runtime::boxed]
+    pub async fn export_last_expiry(
+        &self,
+        bucket: BucketId,
+        key: &str,
+    ) -> Result<Option<VersionId>, Failure> {
+        let range = name::range_of_key(Place { home: Home::of(bucket), key });
+        let page = self.inner.kv.scan(&range, REMOVED_PER_PAGE, Direction::Backward).await?;
+        let mut newest = None;
+        for entry in page.entries {
+            let record = NameRecord::decode(&entry.value)?;
+            let is_marker = record.stamp.is_some_and(|stamp| stamp.etag.is_none());
+            if !is_marker && matches!(record.removed, Some((_, ChangeCause::Lifecycle))) {
+                newest = newest.max(record.id);
+            }
+        }
+        Ok(newest)
     }
 
     /// Notes whether the destination in `slot` has got a version, and adds the event of an object.

@@ -232,7 +232,10 @@ impl Engine {
         if bucket.flags.versioning != Versioning::Enabled {
             return Err(ReplicaError::NotVersioned.into());
         }
-        let to_fill = rules.inherit(former, bucket.revision.0 + 1);
+        // Versions may have been removed since the bucket's last change, and a new rule must leave their copies.
+        let sends_removals = rules.rules.iter().any(|rule| rule.deletes == Some(true));
+        let newest = if sends_removals { self.inner.kv.revision().await? } else { bucket.revision };
+        let to_fill = rules.inherit(former, bucket.revision.0 + 1, newest.0 + 1);
         change.set(Some(&rules).filter(|it| !it.rules.is_empty()));
         let consumers =
             rules.by_destination().into_iter().map(|(name, it)| (name, subscription(&it, true)));

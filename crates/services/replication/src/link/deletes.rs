@@ -158,33 +158,46 @@ impl OpenLink {
         if current.is_some_and(|object| stored.matches_bytes(object) != Some(false)) {
             return Ok(());
         }
-        if self.may_be_copy(key, removed, &stored).await? {
+        if self.is_removed_copy(key, removed, &stored).await? {
             self.client.object(Method::DELETE, key).send().await?;
         }
         Ok(())
     }
 
-    /// Whether the object of a target without our ids stems from this site. A version that is older than the link may
-    /// never have been sent, and its removal must spare the target's own object.
-    async fn may_be_copy(
+    /// Whether the object of a target without our ids is the copy of a removed version. That version may never have been
+    /// sent, and a resync repeats old removals. So the object may be the target's own, or the last copy of another version.
+    async fn is_removed_copy(
         &self,
         key: &str,
         removed: VersionName,
         stored: &StoredHeaders,
     ) -> Result<bool, SendError> {
-        let sends_all = self.rule_of_key(key).is_some_and(|rule| rule.existing == Some(true));
+        let last_expiry = self.engine.export_last_expiry(self.target.bucket_id, key).await?;
+        let mut is_in_doubt = false;
+        for record in self.removals(key, removed).await?.iter().filter(|it| it.id > last_expiry) {
+            let matches = match record.stamp.map(|stamp| stamp.etag) {
+                Some(Some(etag)) => stored.matches_etag(etag),
+                Some(None) => Some(false),
+                // Release 0.3 notes no stamp.
+                None => None,
+            };
+            if matches == Some(true) {
+                return Ok(true);
+            }
+            is_in_doubt |= matches.is_none();
+        }
         // A null version is always older than the link.
-        let may_be_new = removed != VersionName::Null;
-        if sends_all && may_be_new {
+        let was_selected = removed != VersionName::Null
+            || self.rule_of_key(key).is_some_and(|rule| rule.existing == Some(true));
+        if !is_in_doubt || !was_selected {
+            return Ok(false);
+        }
+        // With versions, a wrong DELETE only adds a marker.
+        if keeps_versions(&self.client).await? {
             return Ok(true);
         }
-        let was_selected = sends_all || may_be_new;
-        let matches = |record: &NameRecord| match record.stamp.map(|stamp| stamp.etag) {
-            Some(Some(etag)) => stored.matches_etag(etag).unwrap_or(was_selected),
-            Some(None) => false,
-            // Release 0.3 notes no stamp.
-            None => was_selected,
-        };
-        Ok(self.removals(key, removed).await?.iter().any(matches))
+        Err(SendError::Impossible(
+            "no ETag proves that the target's object is the deleted version, so it was kept: delete it there",
+        ))
     }
 }

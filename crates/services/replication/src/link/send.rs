@@ -22,8 +22,7 @@ const COPIES_COMPARED_MAX: usize = 16;
 
 pub(super) const OTHER_VERSION: &str = "the target has another object under its version id; both were kept. Delete one of \
     them, or copy this one onto itself to give it a new id";
-pub(super) const NOT_STORED: &str =
-    "the target accepted it, but does not show it; check the versioning of its bucket";
+pub(super) const NOT_STORED: &str = "the target accepted it, but does not serve it; check the versioning of its bucket, and whether it takes such a key";
 const WEAKER_LOCK: &str = "the target has its bytes, but does not show its lock. Set the lock there, or allow the key \
     s3:GetObjectRetention and s3:GetObjectLegalHold";
 const EXPIRED_UNLOCKED: &str = "the target expired it before its lock arrived; `undercroft replicate resync --revive` \
@@ -53,6 +52,10 @@ impl OpenLink {
     ) -> Result<SendOutcome, SendError> {
         let version = &found.version;
         let is_head = found.is_head;
+        let is_revival = reason == SendReason::Created
+            && version.replication().is_revived
+            && self.target.kind == TargetKind::Undercroft;
+        let reason = if is_revival { SendReason::Scanned { revives: true } } else { reason };
         // A target without our ids makes each write current, so it takes versions only in their order.
         let is_too_late = !self.keeps_ids() && !is_head && reason != SendReason::Created;
         let is_confused = self.confuses(key).await?;
@@ -158,13 +161,18 @@ impl ObjectDelivery<'_> {
         lock.covers(&self.object.lock, self.link.clock.now())
     }
 
-    /// Reads the version back unless the answer to its upload proves its name and its lock.
+    /// Reads the version back unless the answer to its upload proves its name, its bytes and its lock.
     async fn confirm(&self, receipt: UploadReceipt) -> Result<SendOutcome, SendError> {
         let answer = StoredHeaders(receipt.headers);
         let name = VersionName::parse(answer.text("x-amz-version-id")).unwrap_or(VersionName::Null);
         let has_name = !self.link.keeps_ids() || self.version.has_name(name);
         let has_lock = !self.is_locked() || answer.state() == Some(ReplicaState::Held);
-        if !has_name || !has_lock {
+        let has_other_digest =
+            receipt.etag != receipt.sent_etag && s3_client::etag_is_digest(&answer.0);
+        // SeaweedFS takes such a key for a folder, and drops the bytes.
+        let is_filled_folder = self.key.ends_with('/') && self.object.len > 0;
+        let has_bytes = self.link.keeps_ids() || !(has_other_digest || is_filled_folder);
+        if !has_name || !has_bytes || !has_lock {
             Box::pin(self.read_back()).await?;
         }
         let losses = [(UploadFeature::Tags, ITS_TAGS), (UploadFeature::Checksum, "its checksum")];
@@ -194,7 +202,7 @@ impl ObjectDelivery<'_> {
             }
         } else {
             if !has_lock {
-                self.put_lock(stored.lock()).await?;
+                self.put_lock(None, stored.lock()).await?;
             }
             // The target's object may stem from an earlier version with the same bytes.
             if was_tagged || stored.has_tags() || !self.object.tags.is_empty() {
@@ -225,13 +233,22 @@ impl ObjectDelivery<'_> {
         if root.as_deref() == Some("CopyObjectResult") { Ok(()) } else { Err(S3Error::Malformed) }
     }
 
-    async fn put_setting(&self, which: &'static str, document: String) -> Result<(), S3Error> {
-        let request = self.link.request(Method::PUT, self.key, self.version.name());
+    /// `id` is the target's own id of a version; `None` means its current one.
+    async fn put_setting(
+        &self,
+        id: Option<&str>,
+        which: &'static str,
+        document: String,
+    ) -> Result<(), S3Error> {
+        let mut request = self.link.client.object(Method::PUT, self.key);
+        if let Some(id) = id {
+            request = request.query("versionId", id);
+        }
         request.query(which, "").checked_document(document).send().await.map(drop)
     }
 
     async fn put_tags(&self) -> Result<SendOutcome, S3Error> {
-        match self.put_setting("tagging", wire::tagging_document(&self.object.tags)).await {
+        match self.put_setting(None, "tagging", wire::tagging_document(&self.object.tags)).await {
             Err(error) if !error.is_unsupported() => Err(error),
             Err(_) if !self.object.tags.is_empty() => Ok(SendOutcome::HeldWithout(ITS_TAGS)),
             _ => Ok(SendOutcome::Held),
@@ -239,11 +256,11 @@ impl ObjectDelivery<'_> {
     }
 
     /// Adds what `stored` lacks. A server refuses a retention that is shorter than its own.
-    async fn put_lock(&self, stored: ObjectLock) -> Result<(), S3Error> {
+    async fn put_lock(&self, id: Option<&str>, stored: ObjectLock) -> Result<(), S3Error> {
         let own = self.object.lock;
         if own.legal_hold == Some(true) {
             let document = "<LegalHold><Status>ON</Status></LegalHold>".to_owned();
-            self.put_setting("legal-hold", document).await?;
+            self.put_setting(id, "legal-hold", document).await?;
         }
         let is_retained = self.is_protected_by(ObjectLock { legal_hold: Some(true), ..stored });
         let Some(retention) = own.retention.filter(|_| !is_retained) else { return Ok(()) };
@@ -252,10 +269,10 @@ impl ObjectDelivery<'_> {
         let document = format!(
             "<Retention><Mode>{mode}</Mode><RetainUntilDate>{until}</RetainUntilDate></Retention>"
         );
-        self.put_setting("retention", document).await
+        self.put_setting(id, "retention", document).await
     }
 
-    /// Searches a target without our ids for a copy from the time when this version was current.
+    /// Searches a target without our ids for a copy from the time when this version was current, and gives it the lock.
     async fn find_noncurrent(&self) -> Result<SendOutcome, SendError> {
         let Self { link, key, object, .. } = *self;
         if !keeps_versions(&link.client).await? {
@@ -275,12 +292,17 @@ impl ObjectDelivery<'_> {
                 Some(has_bytes) => has_bytes,
                 None => Box::pin(link.has_same_bytes(key, object, request(Method::GET))).await?,
             };
-            if has_bytes
-                && stored.has_headers(&object.headers)
-                && self.is_protected_by(stored.lock())
-            {
-                return Ok(SendOutcome::Held);
+            if !has_bytes || !stored.has_headers(&object.headers) {
+                continue;
             }
+            if !self.is_protected_by(stored.lock()) {
+                Box::pin(self.put_lock(Some(&copy.version_id), stored.lock())).await?;
+                let locked = StoredHeaders(request(Method::HEAD).send().await?.headers);
+                if !self.is_protected_by(locked.lock()) {
+                    return Err(SendError::Impossible(WEAKER_LOCK));
+                }
+            }
+            return Ok(SendOutcome::Held);
         }
         Ok(SendOutcome::Superseded)
     }

@@ -102,10 +102,18 @@ impl Engine {
         let bucket = &state.key.bucket;
         if let Some(stored) = &state.stored {
             let is_same = is_same_version(&stored.version, source);
-            if is_same.is_none() && !self.is_shared(place, bucket, stored).await? {
+            let facts = stored.version.replication();
+            // MinIO and release 0.3 remove `null` without a stamp, and can mean only a version that they have had.
+            let is_own = facts.cause != ChangeCause::Replica && !facts.is_imported;
+            if is_same.is_none() && is_own && !self.is_delivered(place, bucket, stored).await? {
                 return Err(ReplicaError::Differs.into());
             }
             if is_same != Some(false) {
+                // Until the other site has the version back, it can only repeat the earlier removal.
+                let is_revived = facts.is_revived && !source.is_import;
+                if is_revived && !self.is_delivered(place, bucket, stored).await? {
+                    return Err(ReplicaError::Revived.into());
+                }
                 let removal = self.plan_removal(place, bucket, stored, false, ChangeCause::Replica);
                 return removal.await.map(Some);
             }
@@ -121,18 +129,14 @@ impl Engine {
         Ok(Some((ledger, DeleteOutcome::Absent)))
     }
 
-    /// Whether a version has come from another site or has reached one. MinIO and release 0.3 remove `null` without a
-    /// stamp, and can mean only such a version.
-    async fn is_shared(
+    /// Whether the version has targets, and all have confirmed it.
+    async fn is_delivered(
         &self,
         place: Place<'_>,
         bucket: &BucketState,
         stored: &StoredVersion,
     ) -> Result<bool, Failure> {
         let facts = stored.version.replication();
-        if facts.cause == ChangeCause::Replica || facts.is_imported {
-            return Ok(true);
-        }
         let untagged = Tags::new();
         let tags = stored.version.object().map_or(&untagged, |object| &object.tags);
         let status = self.sending_status(bucket, place.key, tags, facts, stored.revision);

@@ -11,6 +11,8 @@
 //!    its identity is its stamp: the date and the ETag. A removal and its record name one identity, and affect no other.
 //! 2. **Versions have one order.** Each site derives it from the identity, so equal sets have the same current version.
 //! 3. **A removal wins over a write.** It leaves a record, even if the version has not arrived or has expired here.
+//!    Only an operator undoes it: by a resync that revives, or by an import. An imported version is then sent as a
+//!    revival, and refuses removals until its targets have it back.
 //! 4. **Changes to a version merge.** The later tags win, and a lock only grows.
 //!
 //! Lifecycle is a third writer. Its changes are never sent, and it judges a history that may be incomplete. So each of

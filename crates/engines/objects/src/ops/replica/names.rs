@@ -181,6 +181,12 @@ impl Engine {
         if state.removed.is_some() && !source.revives && !source.is_import {
             return Err(ReplicaError::Removed.into());
         }
+        // A null version gets a new id.
+        if let Some(id) = state.id.filter(|_| source.name != VersionName::Null)
+            && let [Some(_)] = self.look([place.kept_key(id)]).await?
+        {
+            return Err(ReplicaError::InSnapshot.into());
+        }
         // The marker commits first, so the deleted version is never current.
         if let Some(marker) = state.expired_marker.record.filter(|_| !source.is_import)
             && let Some(ledger) = Box::pin(self.plan_return(place, marker, source)).await?
@@ -189,6 +195,7 @@ impl Engine {
             return Ok(None);
         }
         let mut ledger = Ledger::new(self.now()).caused_by(source.cause());
+        ledger.is_revival = source.is_import && state.removed.is_some();
         state.claim(&mut ledger);
         let displaced = self.read_displaced(place, state.key).await?;
         Ok(displaced.map(|displaced| ReplicaPlace::Free(Box::new(ledger), Box::new(displaced))))

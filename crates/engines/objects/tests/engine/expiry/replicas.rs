@@ -192,3 +192,17 @@ async fn compliance_reaches_a_replica_with_a_longer_governance_retention() {
         assert_eq!((kept.mode, kept.until), (mode, end));
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeated_removal_spares_a_version_that_was_imported_since() {
+    let site = RuledWorld::new().await;
+    site.receive().await;
+    let source = site.object(1);
+    let import = ReplicaSource { is_import: true, ..source };
+    site.deliver("k", import).await;
+    assert_eq!(site.remove("k", source).await.ok(), Some(DeleteOutcome::Removed));
+    site.deliver("k", import).await;
+    let refused = site.remove("k", source).await;
+    assert!(matches!(refused, Err(Failure::Replica(ReplicaError::Revived))));
+    assert_eq!(site.history("k").await, "1");
+}

@@ -44,6 +44,8 @@ class OddTarget(http.server.BaseHTTPRequestHandler):
         reply = connection.getresponse()
         hidden = ("transfer-encoding", "x-amz-object-lock-") if key == "unlocked" else ("transfer-encoding",)
         headers = {name.lower(): value for name, value in reply.getheaders() if not name.lower().startswith(hidden)}
+        if url.path.endswith("/folder/"):
+            headers["content-length"] = "0"
         if key == "kms" and "etag" in headers:
             headers |= {"etag": f'"{"5" * 32}"', "x-amz-server-side-encryption": "aws:kms"}
         self.answer(reply.status, headers, reply.read())
@@ -117,6 +119,14 @@ class SecondSite(SitesCase):
         self.assertEqual(self.status("k"), "FAILED")
         self.assertRaises(ClientError, self.there, "k")
 
+    def test_a_rule_sends_no_deletion_from_before_its_time(self) -> None:
+        self.put("k", b"kept")
+        self.link("--keep-deleted")
+        self.remove_null("k")
+        self.link("--replace", "--keep-deleted=false")
+        self.resync()
+        self.assertEqual(self.there("k")["Body"].read(), b"kept")
+
     def test_a_forced_deletion_of_the_bucket_waits_for_the_end_of_its_link(self) -> None:
         def force() -> int:
             return ask(request("DELETE", f"/{self.bucket}", [], {"x-minio-force-delete": "true"}).sign(ROOT)).status
@@ -180,6 +190,12 @@ class PlainTarget(SitesCase):
         self.link("--kind", "s3")
         self.assertEqual(self.there("k")["ContentType"], "text/html")
         self.assertEqual([self.status("k", VersionId=it) for it in ("null", unsent)], ["COMPLETED", "FAILED"])
+        replaced = self.put("own", b"ours")["VersionId"]
+        wait_for(lambda: self.status("own") == "COMPLETED", "the copy")
+        THERE.s3.put_object(Bucket=self.bucket, Key="own", Body=b"theirs")
+        self.s3.delete_object(Bucket=self.bucket, Key="own", VersionId=replaced)
+        HERE.catch_up(self.bucket)
+        self.assertEqual(self.there("own")["Body"].read(), b"theirs")
 
     def test_the_habits_of_other_servers_cause_no_false_answer(self) -> None:
         server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), OddTarget)
@@ -198,10 +214,19 @@ class PlainTarget(SitesCase):
         self.assertTrue("tagged" in report and "kms" not in report, report)
         THERE.s3.put_object(Bucket=self.bucket, Key="kms", Body=b"other", **lock)
         self.assertIn("other bytes", HERE.run("replicate", "verify", self.bucket).stdout)
+        older = self.put("held", b"old")["VersionId"]
+        self.put("held", b"newer")
+        wait_for(lambda: self.status("held") == "COMPLETED", "both copies")
+        name = {"Bucket": self.bucket, "Key": "held"}
+        self.s3.put_object_legal_hold(**name, VersionId=older, LegalHold={"Status": "ON"})
+        copy = THERE.s3.list_object_versions(Bucket=self.bucket, Prefix="held")["Versions"][-1]["VersionId"]
+        wait_for(lambda: THERE.s3.head_object(**name, VersionId=copy).get("ObjectLockLegalHoldStatus"), "the hold")
+        self.put("folder/", b"bytes")
         for key in ("refused", "unlocked"):
             self.put(key, b"x", **lock)
-        wait_for(lambda: "PENDING" not in (self.status("refused"), self.status("unlocked")), "both attempts")
-        self.assertEqual((self.status("refused"), self.status("unlocked")), ("FAILED", "FAILED"))
+        keys = ("folder/", "refused", "unlocked")
+        wait_for(lambda: "PENDING" not in map(self.status, keys), "the attempts")
+        self.assertEqual([self.status(key) for key in keys], ["FAILED"] * 3)
 
 
 if __name__ == "__main__":
