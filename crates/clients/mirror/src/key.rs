@@ -7,16 +7,15 @@ use std::collections::{HashMap, HashSet};
 use crate::content;
 use crate::copy::VersionCopy;
 use crate::details::VersionDetails;
-use crate::fault::{FaultKind, MirrorFault, MirrorResult, retry};
+use crate::fault::{FaultKind, MirrorResult, retry};
 use crate::pass::{MirrorPass, PassMode};
-use crate::plan::objects::{
-    Amendment, Counterpart, DetailGap, Mismatch, Replacement, TagSet, detail_gaps,
-};
+use crate::plan::objects::{Amendment, DetailGap, Mismatch, TagSet, detail_gaps};
 use crate::plan::{Harm, Permit, Refusal};
+use crate::replace::VersionSwap;
 use crate::report::Severity;
 use crate::run::MirrorJob;
 use crate::stores::folder::FolderStore;
-use crate::stores::{KeyAddress, ListedVersion, MirrorTarget, NULL_ID, ObjectStore, StoreKind};
+use crate::stores::{KeyAddress, ListedVersion, MirrorTarget, ObjectStore, StoreKind};
 use crate::version_ids::{id_in_target, same_id};
 
 const NANOS_PER_MILLI: i128 = 1_000_000;
@@ -110,7 +109,7 @@ impl KeyPair<'_> {
     }
 
     /// The planner's decision. A loss needs a source that is healthy now, because a pass can take hours.
-    async fn ask(&self, harm: Harm) -> Result<Permit, Refusal> {
+    pub(crate) async fn ask(&self, harm: Harm) -> Result<Permit, Refusal> {
         if harm == Harm::Loss && self.job.mandate().allows_losses() {
             self.pass.check_health(self.job).await;
         }
@@ -118,7 +117,7 @@ impl KeyPair<'_> {
     }
 
     /// Names a difference that stays.
-    fn keep(&self, refusal: &Refusal, difference: &str, version: &ListedVersion) {
+    pub(crate) fn keep(&self, refusal: &Refusal, difference: &str, version: &ListedVersion) {
         self.pass.note_refusal(refusal, difference, &self.name(Some(version)));
     }
 
@@ -179,6 +178,7 @@ impl KeyPair<'_> {
         }
         let Some(other) = other else { return self.copy_missing(version, Some(id)).await };
         let mismatch = if !is_listed_alike(version, other) {
+            self.name_rewritten_wrong_copy(version, other).await?;
             Some(Mismatch::Content)
         } else if version.is_marker {
             None
@@ -189,7 +189,24 @@ impl KeyPair<'_> {
             self.reconcile_details(version, other).await?
         };
         let Some(mismatch) = mismatch else { return Ok(()) };
-        Box::pin(self.replace(version, Some(id), other, mismatch)).await
+        Box::pin(VersionSwap { pair: self, version, id: Some(id), other }.run(mismatch)).await
+    }
+
+    /// A copy onto itself gives a wrong copy a new date, and keeps its ETag. A repair would lose its new metadata.
+    async fn name_rewritten_wrong_copy(
+        &self,
+        version: &ListedVersion,
+        other: &ListedVersion,
+    ) -> MirrorResult<()> {
+        if self.pass.mode == PassMode::Verify
+            && version.size > 0
+            && version.etag == other.etag
+            && !self.has_same_bytes(version, other).await?
+        {
+            let cause = "its bytes differ, but its metadata was replaced in the target since: upload it yourself";
+            self.note(Severity::Differs, cause, version);
+        }
+        Ok(())
     }
 
     async fn reconcile_current(&self, from: &[ListedVersion], to: &[ListedVersion]) -> KeyOutcome {
@@ -231,7 +248,7 @@ impl KeyPair<'_> {
             Some(Mismatch::Content)
         };
         let Some(mismatch) = mismatch else { return Ok(()) };
-        Box::pin(self.replace(version, None, other, mismatch)).await
+        Box::pin(VersionSwap { pair: self, version, id: None, other }.run(mismatch)).await
     }
 
     fn make_folder(&self, folder: &FolderStore, version: &ListedVersion) -> MirrorResult<()> {
@@ -263,79 +280,7 @@ impl KeyPair<'_> {
         Ok(())
     }
 
-    /// Puts `version` in the place of `other`, if the planner permits it.
-    async fn replace(
-        &self,
-        version: &ListedVersion,
-        id: Option<&str>,
-        other: &ListedVersion,
-        mismatch: Mismatch,
-    ) -> MirrorResult<()> {
-        let counterpart = match id {
-            Some(NULL_ID) => Counterpart::DatedBySource,
-            Some(_) => Counterpart::SameId,
-            None if self.job.target_kind == StoreKind::Folder => Counterpart::DatedBySource,
-            None => Counterpart::DatedByUpload,
-        };
-        let replacement = Replacement {
-            mismatch,
-            counterpart,
-            source_date_ns: version.date_ns,
-            target_date_ns: other.date_ns,
-        };
-        let harm = replacement.harm();
-        let permit = match self.ask(harm).await {
-            Ok(permit) => permit,
-            Err(refusal) => {
-                self.keep(&refusal, &replacement.difference(), version);
-                return Ok(());
-            }
-        };
-        // A server never rewrites a version, so the old one must go first. Before that, the source must prove that it
-        // can deliver the new one. For a repair, the comparison has just done so.
-        let removes_first = id.is_some() && self.is_versioned;
-        if removes_first && harm != Harm::Repair && !version.is_marker {
-            Box::pin(content::check_source(self, version)).await?;
-        }
-        let tags = if harm == Harm::Repair { Some(self.stored_tags(other).await?) } else { None };
-        if !self.job.mandate().allows_losses() {
-            Box::pin(self.require_unchanged(other)).await?;
-        }
-        if removes_first {
-            self.job.writer.remove_version(&self.to, Some(&other.id), &permit).await?;
-        }
-        let name = self.to.name(id);
-        self.copy(version, id, tags.as_ref(), &permit).await.inspect_err(|_| {
-            if removes_first {
-                let cause = "its differing copy was removed, and a new copy then failed";
-                self.job.remark(Severity::Note, cause, &self.name(Some(version)));
-                self.job.progress.add_removed(&name);
-            }
-        })?;
-        match harm {
-            Harm::None => {}
-            Harm::Loss => self.job.progress.say(&format!("Overwrote {name}")),
-            Harm::Repair => {
-                self.job.progress.say(&format!("Repaired {name}"));
-                let cause = "its copy had wrong bytes, and was repaired from the source";
-                self.job.remark(Severity::Note, cause, &self.name(Some(version)));
-            }
-        }
-        Ok(())
-    }
-
-    /// The tags of a wrong copy. A repair keeps them, because applications may have changed them since.
-    async fn stored_tags(&self, other: &ListedVersion) -> MirrorResult<TagSet> {
-        // The listing may be hours old.
-        let unlisted = ListedVersion { details: None, ..other.clone() };
-        let details = self.describe(&*self.job.target_store, &self.to, &unlisted).await?;
-        details.tags.known().map(Option::unwrap_or_default).map_err(|cause| {
-            let message = format!("its bytes differ, but a repair would lose its tags: {cause}");
-            MirrorFault::new(FaultKind::Refused, message)
-        })
-    }
-
-    async fn copy(
+    pub(crate) async fn copy(
         &self,
         version: &ListedVersion,
         id: Option<&str>,
@@ -364,7 +309,7 @@ impl KeyPair<'_> {
         }
     }
 
-    async fn describe(
+    pub(crate) async fn describe(
         &self,
         store: &dyn ObjectStore,
         at: &KeyAddress,

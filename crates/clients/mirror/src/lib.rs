@@ -20,6 +20,7 @@ mod outages;
 mod pass;
 mod plan;
 mod progress;
+mod replace;
 mod report;
 mod run;
 mod settings;

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
 use futures::stream::{BoxStream, StreamExt as _};
 use parking_lot::Mutex;
@@ -34,6 +34,8 @@ pub(crate) struct MirrorPass {
     pub(crate) extras: Mutex<ExtraList>,
     doubt: Mutex<Option<String>>,
     is_unhealthy: AtomicBool,
+    /// For the survey of the present bucket.
+    overwrites: AtomicU64,
     silent_calls: AtomicU32,
 }
 
@@ -165,6 +167,7 @@ impl MirrorPass {
             extras: Mutex::default(),
             doubt: Mutex::default(),
             is_unhealthy: AtomicBool::new(false),
+            overwrites: AtomicU64::new(0),
             silent_calls: AtomicU32::new(0),
         }
     }
@@ -192,6 +195,10 @@ impl MirrorPass {
         let needs_pass = matches!(refusal, Refusal::Postponed | Refusal::SourceHasIt);
         let severity = if needs_pass { Severity::Changed } else { Severity::Differs };
         self.note(severity, &refusal.explain(difference), name);
+    }
+
+    pub(crate) fn count_overwrite(&self) {
+        self.overwrites.fetch_add(1, Ordering::Relaxed);
     }
 
     pub(crate) fn is_silent(&self) -> bool {
@@ -232,7 +239,9 @@ impl MirrorPass {
         let counts = self.spawn_keys(job, pair, &mut tasks).await;
         // Also after a failure, because a task may be in the middle of a replacement.
         let extras = drain(&mut tasks, 0).await;
+        let overwrites = self.overwrites.swap(0, Ordering::Relaxed);
         let mut counts = counts?;
+        counts.survey.overwrites = overwrites;
         counts.survey.extras += extras;
         Ok(counts)
     }

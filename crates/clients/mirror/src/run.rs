@@ -18,7 +18,7 @@ use crate::fault::{FaultKind, MirrorFault, MirrorResult, retry};
 use crate::identities::carry_identities;
 use crate::outages::{self, SourceOutages};
 use crate::pass::{BucketCounts, MirrorPass, PassMode};
-use crate::plan::survey::Clearance;
+use crate::plan::survey::{Clearance, LossBudget};
 use crate::plan::{Mandate, overlaps};
 use crate::progress::MirrorProgress;
 use crate::report::{BucketTally, Findings, MirrorReport, Severity};
@@ -85,8 +85,9 @@ pub(crate) struct MirrorJob {
     pub(crate) pending_settings: PendingSettings,
     pub(crate) outages: SourceOutages,
     pub(crate) terminal: Terminal,
-    /// The rest of [`MirrorOptions::max_removals`].
-    pub(crate) removals_left: Mutex<Option<u64>>,
+    pub(crate) budget: Mutex<LossBudget>,
+    /// Set once a repair has removed a version without storing it again.
+    pub(crate) has_failed_repair: tokio::sync::Mutex<bool>,
     /// The findings that only the copy shows, and no later pass.
     pub(crate) remarks: Mutex<Findings>,
     mandate: Mutex<Mandate>,
@@ -204,7 +205,8 @@ impl MirrorJob {
             pending_settings: PendingSettings::default(),
             outages: SourceOutages::default(),
             terminal: Terminal::default(),
-            removals_left: Mutex::new(options.max_removals),
+            budget: Mutex::new(LossBudget::new(options.max_removals)),
+            has_failed_repair: tokio::sync::Mutex::new(false),
             remarks: Mutex::default(),
             mandate: Mutex::new(options.first_mandate()),
             apart: Mutex::default(),
@@ -235,6 +237,7 @@ impl MirrorJob {
     }
 
     pub(crate) fn grant_losses(&self, clearance: Clearance) {
+        self.budget.lock().accept(&clearance);
         self.mandate.lock().grant(clearance);
     }
 
@@ -262,15 +265,24 @@ impl MirrorJob {
         let first_mode = if is_dry && verifies { PassMode::Verify } else { PassMode::Listings };
         let mut mode = first_mode;
         let mut left = PASSES_MAX;
+        let mut has_surveyed = false;
         let PassOutcome { mut findings, buckets, identities } = loop {
             let outcome = Box::pin(self.pass(mode)).await?;
             let has_changed = outcome.findings.has(Severity::Changed);
             let is_settled = !has_changed && (mode == PassMode::Verify || !verifies);
-            left -= u32::from(has_changed);
+            let awaits_overwrites =
+                self.mandate().allows_losses() && self.budget.lock().has_overwrites();
+            // One pass that has only counted overwrites does not show that the source is in use.
+            left -= u32::from(has_changed && (has_surveyed || !awaits_overwrites));
+            has_surveyed |= awaits_overwrites;
             if only_compares || outcome.findings.has_stopped || left == 0 || is_settled {
                 break outcome;
             }
-            mode = if has_changed { first_mode } else { PassMode::Verify };
+            if !has_changed {
+                mode = PassMode::Verify;
+            } else if !awaits_overwrites {
+                mode = first_mode;
+            }
         };
         self.progress.begin_settings();
         for BucketOutcome { pair, is_complete, .. } in &buckets {
@@ -378,7 +390,7 @@ impl MirrorJob {
         if outcome.findings.has_stopped {
             pass.doubt(self, "a side has stopped answering");
         }
-        if pass.first_doubt().is_none() && surveys.iter().all(|it| it.extras == 0) {
+        if pass.first_doubt().is_none() && surveys.iter().all(|it| it.losses() == 0) {
             self.outages.forget_before(started);
         }
         let swept = Box::pin(Sweep { job: self, pass: &pass }.run(surveys)).await;
@@ -415,7 +427,7 @@ impl MirrorJob {
         findings: &mut Findings,
     ) -> MirrorResult<BucketCounts> {
         let unfinished = format!("the comparison of {} has failed", pair.name());
-        let prepared = self.prepare(pair, findings).await;
+        let prepared = self.prepare(pass, pair, findings).await;
         pair.is_versioned = prepared.inspect_err(|fault| {
             // A file among the folders of a directory is no bucket, and hides nothing.
             if fault.kind != FaultKind::Impossible {
@@ -426,7 +438,12 @@ impl MirrorJob {
     }
 
     /// Refuses places that overlap, and creates the target's bucket. Returns whether that has versioning.
-    async fn prepare(&self, pair: &BucketPair, findings: &mut Findings) -> MirrorResult<bool> {
+    async fn prepare(
+        &self,
+        pass: &MirrorPass,
+        pair: &BucketPair,
+        findings: &mut Findings,
+    ) -> MirrorResult<bool> {
         if self.source.kind() == StoreKind::Folder {
             self.source.require(&pair.from).await?;
         }
@@ -448,7 +465,13 @@ impl MirrorJob {
             }
             self.apart.lock().insert(pair.name());
         }
-        self.writer.prepare_bucket(&mut BucketSettings { job: self, pair, findings }).await
+        let mut settings = BucketSettings { job: self, pair, findings };
+        if self.mandate().seeks_losses()
+            && let Some(reason) = settings.sign_of_swap().await?
+        {
+            pass.doubt(self, &reason);
+        }
+        self.writer.prepare_bucket(&mut settings).await
     }
 
     /// A mirror removes no bucket: the target may have others for good reasons.

@@ -99,7 +99,7 @@ impl Sweep<'_> {
             doubt: self.pass.first_doubt(),
             had_outage: job.outages.has_any(),
             allows_empty_source: job.options.allows_empty_source,
-            removals_left: *job.removals_left.lock(),
+            removals_left: job.budget.lock().left,
         };
         let seeks_losses = job.mandate().seeks_losses();
         match survey.judge() {
@@ -163,9 +163,7 @@ impl Sweep<'_> {
                 // The newer versions stay, or else this one would become current.
                 return pass.note_fault(&fault, &name);
             }
-            if let Some(left) = job.removals_left.lock().as_mut() {
-                *left = left.saturating_sub(1);
-            }
+            job.budget.lock().spend();
             pass.note_answer();
             pass.note(Severity::Changed, "it was removed in the last pass", &name);
             job.progress.add_removed(&to.name(id));

@@ -25,7 +25,7 @@ pub(crate) async fn follow(job: &Arc<MirrorJob>, pause: Duration) -> MirrorFault
             last = line;
         }
         // Over weeks, ordinary deletes would use up any limit.
-        *job.removals_left.lock() = job.options.max_removals;
+        job.budget.lock().left = job.options.max_removals;
         job.clock.sleep(pause).await;
     }
 }

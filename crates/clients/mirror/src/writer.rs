@@ -9,12 +9,15 @@ use crate::fault::MirrorResult;
 use crate::plan::Permit;
 use crate::plan::objects::Amendment;
 use crate::settings::BucketSettings;
-use crate::stores::{KeyAddress, MirrorTarget};
+use crate::stores::{KeyAddress, MirrorTarget, StoreKind};
 
 #[async_trait::async_trait]
 pub(crate) trait TargetWriter: Send + Sync {
     /// Creates the bucket if it is missing. Returns whether it has versioning.
     async fn prepare_bucket(&self, settings: &mut BucketSettings<'_>) -> MirrorResult<bool>;
+
+    /// A snapshot keeps a removed version, and so blocks its id.
+    async fn has_snapshots(&self, bucket: &str) -> MirrorResult<bool>;
 
     async fn write_version(&self, copy: VersionCopy<'_>, permit: &Permit) -> MirrorResult<()>;
 
@@ -39,6 +42,17 @@ pub(crate) trait TargetWriter: Send + Sync {
 impl TargetWriter for MirrorTarget {
     async fn prepare_bucket(&self, settings: &mut BucketSettings<'_>) -> MirrorResult<bool> {
         Box::pin(settings.prepare()).await
+    }
+
+    async fn has_snapshots(&self, bucket: &str) -> MirrorResult<bool> {
+        let server = match self {
+            Self::Server(server) if server.kind == StoreKind::Undercroft => server,
+            _ => return Ok(false),
+        };
+        let request =
+            || server.client("").server(Method::GET, "/").header("x-tigris-snapshot", bucket);
+        let reply = server.send(request).await?;
+        Ok(String::from_utf8_lossy(&reply.body).contains("<Bucket>"))
     }
 
     async fn write_version(&self, copy: VersionCopy<'_>, permit: &Permit) -> MirrorResult<()> {

@@ -1,5 +1,7 @@
 //! Judges the removals of a whole pass, before the first of them is made. Either all may go, or none.
 
+use super::{Permit, Refusal};
+
 /// The operator confirms the removal of more than one in this many of a bucket's versions.
 const LARGE_SHARE: u64 = 4;
 /// Fewer removals are never a large share.
@@ -14,6 +16,8 @@ pub(crate) struct BucketSurvey {
     pub(crate) target_versions: u64,
     /// The versions that only the target has.
     pub(crate) extras: u64,
+    /// The target's own versions that a copy would replace.
+    pub(crate) overwrites: u64,
 }
 
 /// The facts of a pass that has ended, and the operator's limits.
@@ -31,7 +35,17 @@ pub(crate) struct PassSurvey {
 
 /// Proof that a survey has allowed losses.
 #[derive(Debug)]
-pub(crate) struct Clearance(());
+pub(crate) struct Clearance {
+    overwrites: u64,
+}
+
+/// The versions that the target may still lose.
+pub(crate) struct LossBudget {
+    /// The rest of `--max-delete`.
+    pub(crate) left: Option<u64>,
+    /// The overwrites that the last survey has cleared.
+    overwrites: u64,
+}
 
 #[derive(Debug)]
 pub(crate) enum SurveyVerdict {
@@ -41,9 +55,38 @@ pub(crate) enum SurveyVerdict {
     Withheld(String),
 }
 
+impl LossBudget {
+    pub(crate) fn new(left: Option<u64>) -> Self {
+        Self { left, overwrites: 0 }
+    }
+
+    pub(crate) fn accept(&mut self, clearance: &Clearance) {
+        self.overwrites = clearance.overwrites;
+    }
+
+    pub(crate) fn has_overwrites(&self) -> bool {
+        self.overwrites > 0
+    }
+
+    pub(crate) fn spend(&mut self) {
+        self.left = self.left.map(|left| left.saturating_sub(1));
+    }
+
+    /// An overwrite that no survey has counted waits for the next one.
+    pub(crate) fn spend_on_overwrite(&mut self, permit: Permit) -> Result<Permit, Refusal> {
+        self.overwrites = self.overwrites.checked_sub(1).ok_or(Refusal::Postponed)?;
+        self.spend();
+        Ok(permit)
+    }
+}
+
 impl BucketSurvey {
+    pub(crate) fn losses(&self) -> u64 {
+        self.extras + self.overwrites
+    }
+
     fn loses_large_share(&self) -> bool {
-        self.extras >= LARGE_COUNT_MIN && self.extras > self.target_versions / LARGE_SHARE
+        self.losses() >= LARGE_COUNT_MIN && self.losses() > self.target_versions / LARGE_SHARE
     }
 }
 
@@ -62,26 +105,29 @@ impl PassSurvey {
                 empty.name
             ));
         }
-        let extras: u64 = self.buckets.iter().map(|it| it.extras).sum();
-        if self.had_outage && extras > 0 {
+        let losses: u64 = self.buckets.iter().map(BucketSurvey::losses).sum();
+        if self.had_outage && losses > 0 {
             let reason = "the source was unhealthy during this run, and may have lost objects. \
                           Make sure that it has not, before you start a new run with --delete";
             return SurveyVerdict::Withheld(reason.to_owned());
         }
-        if let Some(left) = self.removals_left.filter(|left| extras > *left) {
+        if let Some(left) = self.removals_left.filter(|left| losses > *left) {
             return SurveyVerdict::Withheld(format!(
-                "{extras} versions would be removed, and --max-delete allows {left}"
+                "{losses} versions would be removed or overwritten, and --max-delete allows {left}"
             ));
         }
+        let clearance = Clearance { overwrites: self.buckets.iter().map(|it| it.overwrites).sum() };
         let large = self.buckets.iter().filter(|it| it.loses_large_share());
-        let Some(largest) = large.max_by_key(|it| it.extras) else {
-            return SurveyVerdict::Cleared(Clearance(()));
+        let Some(largest) = large.max_by_key(|it| it.losses()) else {
+            return SurveyVerdict::Cleared(clearance);
         };
         let question = format!(
-            "Permanently remove {extras} versions from the target, including {} of the {} in {}?",
-            largest.extras, largest.target_versions, largest.name
+            "Permanently remove or overwrite {losses} versions in the target, including {} of the {} in {}?",
+            largest.losses(),
+            largest.target_versions,
+            largest.name
         );
-        SurveyVerdict::LargeShare(question, Clearance(()))
+        SurveyVerdict::LargeShare(question, clearance)
     }
 }
 
@@ -90,7 +136,13 @@ mod tests {
     use super::*;
 
     fn verdict(extras: u64, target_versions: u64) -> SurveyVerdict {
-        let bucket = BucketSurvey { name: "app".into(), source_keys: 1, target_versions, extras };
+        let bucket = BucketSurvey {
+            name: "app".into(),
+            source_keys: 1,
+            target_versions,
+            extras,
+            overwrites: 0,
+        };
         let untouched = BucketSurvey { target_versions: 1 << 30, extras: 0, ..bucket.clone() };
         PassSurvey { buckets: vec![untouched, bucket], ..PassSurvey::default() }.judge()
     }

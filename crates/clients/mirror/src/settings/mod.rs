@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::StreamExt as _;
 use parking_lot::Mutex;
 use s3_client::Observed;
 
@@ -24,7 +25,7 @@ use self::target::TargetBucket;
 use self::translation::SettingTranslation;
 use crate::fault::{MirrorResult, retry};
 use crate::plan::settings::{SettingFacts, SettingStep};
-use crate::plan::{Harm, Permit};
+use crate::plan::{Harm, Mandate, Permit};
 use crate::report::{Findings, Severity};
 use crate::run::{BucketPair, MirrorJob};
 use crate::stores::server::concerns_all;
@@ -116,6 +117,36 @@ impl BucketSettings<'_> {
             );
         }
         Ok(())
+    }
+
+    /// A source that another mirror is still filling is incomplete, and most likely meant as the target.
+    pub(crate) async fn sign_of_swap(&self) -> MirrorResult<Option<String>> {
+        let Observed::Present(tags) = self.ask_source(Setting::Tagging.name()).await? else {
+            return Ok(None);
+        };
+        Ok(String::from_utf8_lossy(&tags).contains(PENDING_TAG).then(|| {
+            format!(
+                "the source's {} is an unfinished copy. Check the order of the arguments; if it \
+                 is right, remove that bucket's tag `{PENDING_TAG}`",
+                self.pair.from.bucket
+            )
+        }))
+    }
+
+    /// The mandate to change a value that the target's owner has set. An empty bucket may be a fresh one, which must
+    /// not strip an empty original of its settings.
+    async fn mandate_to_discard(&self) -> Mandate {
+        let job = self.job;
+        let mut mandate = job.mandate();
+        if mandate.allows_losses() && !job.options.allows_empty_source {
+            let first = job.source.clone().list(self.pair.from.clone()).next().await;
+            if !matches!(first, Some(Ok(_))) {
+                mandate.withhold(
+                    "the source shows no object in it; --allow-empty-source accepts that",
+                );
+            }
+        }
+        mandate
     }
 
     fn copies_settings(&self) -> bool {
@@ -273,8 +304,10 @@ impl BucketSettings<'_> {
             has_default: is_default(&target),
             is_removable: setting.is_removable(),
         };
-        let step = facts.decide(&self.job.mandate());
-        let written = match step {
+        let discards =
+            matches!(target, Observed::Present(_)) && !facts.has_default && source != target;
+        let mandate = if discards { self.mandate_to_discard().await } else { self.job.mandate() };
+        let written = match facts.decide(&mandate) {
             SettingStep::Equal => return Ok(CarryOutcome::Settled),
             SettingStep::TargetsOwn => {
                 if !facts.has_default {

@@ -82,7 +82,7 @@ async fn an_empty_directory_is_not_equal() {
 async fn the_limit_counts_all_buckets_and_allows_all_removals_or_none() {
     let world = copied();
     world.target.put("app/extra", original());
-    world.target.put("logs/extra", original());
+    world.target.put("logs/k0", later());
     let limited = |most| MirrorOptions { max_removals: Some(most), ..deleting() };
     assert_spared(&world, limited(1), "2 versions would be removed").await;
     assert_eq!(world.run(limited(2)).await.exit_code, 0);
@@ -149,6 +149,28 @@ async fn verify_repairs_wrong_bytes_and_spares_later_writes() {
             assert!(report.contains("repaired from the source (1):\n    app/wrong"), "{report}");
         }
     }
+}
+
+#[tokio::test]
+async fn a_target_that_refuses_uploads_loses_one_wrong_copy_at_most() {
+    for (kind, lost) in [(Undercroft, 0), (Minio, 1)] {
+        let world = World::new([Drives, kind], true);
+        for path in ["app/a", "app/b", "app/c"] {
+            world.source.put(path, original());
+            world.target.put(path, original().scrambled());
+        }
+        world.target.set_fate(|mishap, _| mishap == Mishap::UploadFails);
+        let report = world.run(MirrorOptions { verifies: true, ..plain() }).await.to_string();
+        assert_eq!(world.lost.lock().len(), lost, "{report}");
+        assert!(report.contains("Failed:") && report.contains("a mishap"), "{report}");
+    }
+}
+
+#[tokio::test]
+async fn a_wrong_copy_with_a_later_date_is_named_as_wrong() {
+    let world = copied();
+    world.target.put("app/k1", Version { date_ms: LATER_MS, ..original().scrambled() });
+    assert_spared(&world, MirrorOptions { verifies: true, ..plain() }, "its bytes differ").await;
 }
 
 #[tokio::test]

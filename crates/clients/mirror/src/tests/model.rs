@@ -60,6 +60,8 @@ pub(super) enum Mishap {
     ReadFindsChange,
     TagsAreUnknown,
     WriteFails,
+    /// Unlike `WriteFails`, it spares removals.
+    UploadFails,
 }
 
 /// Decides whether a mishap strikes the call on `BUCKET/KEY`.
@@ -388,9 +390,16 @@ impl TargetWriter for World {
         Ok(self.is_versioned)
     }
 
+    async fn has_snapshots(&self, _: &str) -> MirrorResult<bool> {
+        Ok(false)
+    }
+
     async fn write_version(&self, copy: VersionCopy<'_>, _: &Permit) -> MirrorResult<()> {
         let original = self.source.fetch(&copy.pair.from, &copy.version.id).await?;
         let path = self.begin_write(&copy.pair.to)?;
+        if self.target.suffers(Mishap::UploadFails, &path) {
+            return Err(fault(FaultKind::Refused));
+        }
         let version = Version {
             id: copy.id.unwrap_or(NULL_ID).to_owned(),
             date_ms: if copy.id.is_some() { original.date_ms } else { UPLOAD_MS },

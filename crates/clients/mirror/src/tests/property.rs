@@ -162,7 +162,7 @@ impl Scenario {
                     || world.source.snapshot().keys().any(|it| it.starts_with(bucket)),
                 "seed {seed}: {path} was lost to an empty source"
             );
-            removed += u64::from(original.is_none());
+            removed += u64::from(original.is_none() || lost.date_ms == LATER_MS);
         }
         assert!(
             options.max_removals.is_none_or(|it| removed <= it),

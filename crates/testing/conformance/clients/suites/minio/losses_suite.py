@@ -12,25 +12,32 @@ from harness.feeds import LIMIT_S, client, versions
 from harness.moves import BINARY, Store, code_of, mirror, named, start_mirror, undercroft
 
 
-def scramble(store: Store, key: str) -> None:
-    """Gives the copy of `key` other bytes under its date and ETag, as 0.3 did from MinIO's drives."""
-    head = store.s3.head_object(Bucket="copy", Key=key)
+def sender(store: Store, operation: str, headers: dict[str, str], query: str = "") -> Any:
+    """A client that adds these to each request of `operation`, and sends no checksum."""
+
+    def change(request: Any, **_: Any) -> None:
+        for name in [it for it in request.headers if "checksum" in it.lower()]:
+            del request.headers[name]
+        for name, value in headers.items():
+            request.headers.add_header(name, value)
+        request.url += query
+
+    s3 = client("s3", store.url)
+    s3.meta.events.register(f"before-sign.s3.{operation}", change)
+    return s3
+
+
+def forge_copy(store: Store, source: str, target: str, key: str) -> None:
+    """Stores other bytes under the id, date and ETag of the original, as 0.3 did from MinIO's drives."""
+    head = store.s3.head_object(Bucket=source, Key=key)
     forged = {
         "x-minio-source-replication-request": "true",
         "x-undercroft-import": "true",
         "x-minio-source-etag": head["ETag"],
         "x-minio-source-mtime": head["LastModified"].isoformat(),
     }
-
-    def forge(request: Any, **_: Any) -> None:
-        for name in [it for it in request.headers if "checksum" in it.lower()]:
-            del request.headers[name]
-        for name, value in forged.items():
-            request.headers.add_header(name, value)
-
-    forger = client("s3", store.url)
-    forger.meta.events.register("before-sign.s3.PutObject", forge)
-    forger.put_object(Bucket="copy", Key=key, Body=b"WRONG")
+    query = f"?versionId={head['VersionId']}" if "VersionId" in head else ""
+    sender(store, "PutObject", forged, query).put_object(Bucket=target, Key=key, Body=b"WRONG")
 
 
 class Losses(unittest.TestCase):
@@ -39,12 +46,7 @@ class Losses(unittest.TestCase):
         store.s3.create_bucket(Bucket="app")
         store.s3.put_object(Bucket="app", Key="backup/a", Body=b"good")
         before = versions(store.s3, "app")
-        for line in (
-            "s/app/backup s/app",
-            "s/app/backup other/app",
-            "s/app other/app/new --watch",
-            "s other",
-        ):
+        for line in ("s/app/backup s/app", "s/app/backup other/app", "s/app other/app/new --watch", "s other"):
             child = start_mirror(*line.split(), "--delete", s=store, other=other)
             errors = child.communicate(timeout=LIMIT_S)[1]
             self.assertEqual(child.returncode, 1, line)
@@ -58,39 +60,24 @@ class Losses(unittest.TestCase):
         for key in ("covered", "deleted", "tagged"):
             s3.put_object(Bucket="original", Key=key, Body=b"right")
         mirror("s/original", "s/copy", s=store)
-        scramble(store, "covered")
-        scramble(store, "tagged")
+        forge_copy(store, "original", "copy", "covered")
+        forge_copy(store, "original", "copy", "tagged")
         tags = [{"Key": "later", "Value": "yes"}]
         s3.put_object_tagging(Bucket="copy", Key="tagged", Tagging={"TagSet": tags})
         s3.delete_object(Bucket="copy", Key="deleted")
-        s3.put_bucket_versioning(
-            Bucket="copy", VersioningConfiguration={"Status": "Enabled"}
-        )
+        s3.put_bucket_versioning(Bucket="copy", VersioningConfiguration={"Status": "Enabled"})
         s3.put_object(Bucket="copy", Key="covered", Body=b"later")
-        without_original = mirror(
-            "s/copy", "s/no-such-bucket", "--dry-run", "--verify", code=1, s=store
-        )
-        self.assertEqual(
-            sorted(named(without_original, "failed")), ["copy/covered", "copy/tagged"]
-        )
+        without_original = mirror("s/copy", "s/no-such-bucket", "--dry-run", "--verify", code=1, s=store)
+        self.assertEqual(sorted(named(without_original, "failed")), ["copy/covered", "copy/tagged"])
 
         before = versions(s3, "copy")
-        notes = named(
-            mirror("s/original", "s/copy", "--repair-only", code=1, s=store), "note"
-        )
+        notes = named(mirror("s/original", "s/copy", "--repair-only", code=1, s=store), "note")
         self.assertEqual(versions(s3, "copy"), before)
         for key in ("covered", "tagged"):
             self.assertIn("repaired", notes[f"original/{key}"])
-            self.assertEqual(
-                s3.get_object(Bucket="copy", Key=key, VersionId="null")["Body"].read(),
-                b"right",
-            )
-        self.assertEqual(
-            s3.get_object(Bucket="copy", Key="covered")["Body"].read(), b"later"
-        )
-        self.assertEqual(
-            s3.get_object_tagging(Bucket="copy", Key="tagged")["TagSet"], tags
-        )
+            self.assertEqual(s3.get_object(Bucket="copy", Key=key, VersionId="null")["Body"].read(), b"right")
+        self.assertEqual(s3.get_object(Bucket="copy", Key="covered")["Body"].read(), b"later")
+        self.assertEqual(s3.get_object_tagging(Bucket="copy", Key="tagged")["TagSet"], tags)
 
     def name_omissions(self, store: Store) -> None:
         s3 = store.s3
@@ -110,12 +97,45 @@ class Losses(unittest.TestCase):
         found = code_of(store.s3.get_bucket_lifecycle_configuration, Bucket="emptied")
         self.assertEqual(found, "NoSuchLifecycleConfiguration")
 
+    def survive_swapped_arguments(self, store: Store) -> None:
+        s3 = store.s3
+        pending = [{"Key": "undercroft-mirror-pending", "Value": "lifecycle"}]
+        s3.put_bucket_tagging(Bucket="emptied", Tagging={"TagSet": pending})
+        s3.put_object(Bucket="original", Key="late", Body=b"x")
+        kept = named(mirror("s/emptied", "s/original", "--delete", code=1, s=store), "differs")
+        self.assertIn("unfinished copy", kept["emptied/late"])
+        self.assertEqual(code_of(s3.head_object, Bucket="original", Key="late"), "ok")
+        self.assertEqual(code_of(s3.get_bucket_lifecycle_configuration, Bucket="original"), "ok")
+        for bucket in ("fresh", "inbox"):
+            s3.create_bucket(Bucket=bucket)
+        s3.put_bucket_tagging(Bucket="inbox", Tagging={"TagSet": [{"Key": "team", "Value": "a"}]})
+        mirror("s/fresh", "s/inbox", "--delete", code=1, s=store)
+        self.assertEqual(code_of(s3.get_bucket_tagging, Bucket="inbox"), "ok")
+
+    def spare_what_a_snapshot_keeps(self, store: Store) -> None:
+        s3 = store.s3
+        for bucket in ("first", "second"):
+            s3.create_bucket(Bucket=bucket)
+            s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+        version = s3.put_object(Bucket="first", Key="k", Body=b"right")["VersionId"]
+        forge_copy(store, "first", "second", "k")
+        self.assertEqual(mirror("s/first", "s/second", "--repair-only", s=store)["copied_versions"], 1)
+        self.assertEqual(s3.get_object(Bucket="second", Key="k", VersionId=version)["Body"].read(), b"right")
+        s3.put_object(Bucket="first", Key="kept", Body=b"right")
+        forge_copy(store, "first", "second", "kept")
+        sender(store, "CreateBucket", {"x-tigris-snapshot": "true"}).create_bucket(Bucket="second")
+        failed = named(mirror("s/first", "s/second", "--repair-only", code=1, s=store), "failed")
+        self.assertIn("snapshots", failed["first/kept"])
+        self.assertEqual(code_of(s3.head_object, Bucket="second", Key="kept"), "ok")
+
     def test_a_run_keeps_the_targets_changes_and_names_what_it_omits(self) -> None:
         with undercroft() as store:
             self.refuse_overlaps(store)
             self.repair(store)
             self.name_omissions(store)
             self.spare_an_emptied_bucket(store)
+            self.survive_swapped_arguments(store)
+            self.spare_what_a_snapshot_keeps(store)
 
     def test_a_terminal_decides_about_a_large_share(self) -> None:
         for folder, count in (("few", 1), ("many", 7)):
@@ -127,18 +147,14 @@ class Losses(unittest.TestCase):
             os.write(keyboard, answer)
             command = [BINARY, "mirror", "./few", "./many", "--delete"]
             shown = b""
-            with subprocess.Popen(
-                command, stdin=terminal, stdout=terminal, stderr=terminal
-            ) as child:
+            with subprocess.Popen(command, stdin=terminal, stdout=terminal, stderr=terminal) as child:
                 os.close(terminal)
                 # The read fails once the program has ended.
                 with self.assertRaises(OSError):
                     while piece := os.read(keyboard, 4096):
                         shown += piece
             os.close(keyboard)
-            self.assertEqual(
-                (child.returncode, len(os.listdir("many"))), (code, left), shown
-            )
+            self.assertEqual((child.returncode, len(os.listdir("many"))), (code, left), shown)
             self.assertIn(b"6 of the 7", shown)
             self.assertEqual(shown.count(b"Removed "), 7 - left)
 
