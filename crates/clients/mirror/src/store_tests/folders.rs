@@ -111,3 +111,15 @@ async fn hidden_names_at_the_top_are_named() {
     outcome.assert(3, ".env");
     assert_eq!(target.contents(), ["a=1"]);
 }
+
+#[tokio::test]
+async fn the_files_of_a_drive_never_pass_for_objects() {
+    let dir =
+        files(&["a", "x/d/.minio.sys/format.json", "x/d/app/k", "v/.undercroft/meta/keyring.json"]);
+    let target = MockServer::new(S3, &[]);
+    mirror(folder(&dir), target.place(), PLAIN).await.assert(3, "drive");
+    for source in ["v", "v/.undercroft/meta"] {
+        mirror(folder(dir.path().join(source)), target.place(), PLAIN).await.assert(1, "own files");
+    }
+    assert_eq!(target.contents(), ["a=1"]);
+}

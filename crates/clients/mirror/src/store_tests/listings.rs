@@ -1,5 +1,7 @@
 //! Listings, health, and the identity of a bucket.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use super::mock::{MockServer, MockVersion, md5, object, refusal, reply};
 use super::{DELETE, PLAIN, VERIFY, mirror};
 use crate::StoreKind::{Minio, S3, Undercroft};
@@ -121,4 +123,40 @@ async fn a_bare_404_denies_only_the_settings_that_garage_denies_so() {
         source.habit(move |it, _| it.has(name).then(|| refusal(404, "")));
         mirror(source.place(), MockServer::new(S3, &[]).place(), PLAIN).await.assert(code, "");
     }
+}
+
+#[tokio::test]
+async fn a_failure_of_the_first_request_turns_no_check_off() {
+    for (status, words) in [(503, "not healthy"), (404, "still starting")] {
+        let source = MockServer::new(Minio, &[object("a", "1")]);
+        let is_first = AtomicBool::new(true);
+        source.habit(move |request, _| match request.path.as_str() {
+            _ if is_first.swap(false, Ordering::Relaxed) => Some(refusal(status, "")),
+            "/minio/health/live" => Some(reply("")),
+            "/minio/health/cluster" => Some(refusal(503, "")),
+            _ => None,
+        });
+        let target = MockServer::new(Undercroft, &[object("a", "1"), object("b", "2")]);
+        mirror(source.place(), target.place(), DELETE).await.assert(1, words);
+        assert_eq!(target.contents(), ["a=1", "b=2"]);
+    }
+}
+
+#[tokio::test]
+async fn seaweeds_second_page_is_in_doubt_and_its_folder_markers_arrive() {
+    let source = versioned(&[object("a", "1"), object("dir/", "")]);
+    source.habit(|request, bucket| {
+        let mut shown = bucket.clone();
+        shown.versions.retain(|it| it.key == "a" || !request.has("versions"));
+        let mut answer = shown.answer(request);
+        if request.has("versions") && !request.has("key-marker") {
+            let more = "true</IsTruncated><NextKeyMarker>a</NextKeyMarker>";
+            answer.body = answer.body.replace("false</IsTruncated>", more);
+        }
+        answer.headers.insert("server".to_owned(), "SeaweedFS 4.18".to_owned());
+        Some(answer)
+    });
+    let target = MockServer::new(Undercroft, &[]);
+    mirror(source.place(), target.place(), PLAIN).await.assert(3, "skips keys");
+    assert_eq!(target.contents(), source.contents());
 }

@@ -63,8 +63,13 @@ pub(super) fn drive_as_target() -> MirrorFault {
 
 /// Whether MinIO or Undercroft keeps its own files in `dir`.
 fn is_drive(dir: &Path) -> bool {
+    dir.join(SYSTEM_FOLDER).exists() || is_own_drive(dir)
+}
+
+/// Whether `dir` is a drive or a data directory of Undercroft.
+pub(super) fn is_own_drive(dir: &Path) -> bool {
     let has = |name| dir.join(name).exists();
-    has(SYSTEM_FOLDER) || (has("drive.json") && has("segments"))
+    (has("drive.json") && has("segments")) || has("meta/keyring.json")
 }
 
 fn is_mount(dir: &Path) -> io::Result<bool> {
@@ -163,7 +168,8 @@ impl FolderStore {
 
     /// Sends the files below `dir` in the order of their keys. Returns `false` when the receiver has left.
     fn walk(&self, dir: &Path, prefix: &str, send: EntrySink<'_>) -> io::Result<bool> {
-        if self.side == StoreSide::Target && is_drive(dir) {
+        // The top was checked when it was opened. It may hold MinIO's old plain files.
+        if dir != self.root && is_drive(dir) {
             return Err(io::Error::other("it is a server's drive"));
         } else if is_mount(dir)? {
             self.mounts.lock().insert(dir.to_owned());
@@ -215,7 +221,7 @@ impl FolderStore {
         for entry in fs::read_dir(dir)? {
             let entry = entry?;
             let name = entry.file_name().to_string_lossy().into_owned();
-            if name.starts_with(UNFINISHED) {
+            if name.starts_with(UNFINISHED) || name == SYSTEM_FOLDER {
                 continue;
             }
             let kind = entry.file_type()?;

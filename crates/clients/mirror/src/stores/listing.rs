@@ -23,6 +23,7 @@ const KEYS_AHEAD: usize = 1000;
 /// SeaweedFS lists `logs/a` before `logs-old/a`. The keys of a plain S3 are sorted within a window of this size.
 const SORTED_KEYS: usize = 10_000;
 const LOOKUPS_AT_ONCE: usize = 8;
+const SKIPS_KEYS: &str = "the source skips keys between the pages of its listing of versions: all current objects were found, but old versions of deleted keys may be missing";
 
 type EntrySender = mpsc::Sender<MirrorResult<ListedEntry>>;
 
@@ -155,12 +156,15 @@ async fn send_checked(
             batch.push(views.settle(server, from, started_ns));
         }
         if batch.is_empty() {
+            // If it has skipped only deleted keys, the second listing shows nothing.
+            if server.is_seaweed && listings.versions.pages > 1 && !has_doubted {
+                send_doubt(server, &from.key, SKIPS_KEYS, sender).await;
+            }
             return Ok(());
         }
         for SettledKey { listed, was_skipped } in futures::future::try_join_all(batch).await? {
             if was_skipped && !std::mem::replace(&mut has_doubted, true) {
-                let cause = "the source's listing of versions skips keys here: all current objects were found, but old versions of deleted keys may be missing";
-                send_doubt(server, &listed.key, cause, sender).await;
+                send_doubt(server, &listed.key, SKIPS_KEYS, sender).await;
             }
             if !listed.versions.is_empty() {
                 _ = sender.send(Ok(ListedEntry::Key(listed))).await;
@@ -212,6 +216,11 @@ impl KeyViews {
             versions = if again.is_empty() { versions } else { again };
         }
         if versions.is_empty() && server.holds(&at, None).await != Observed::Absent {
+            // SeaweedFS keeps some folder markers as folders, which have no versions.
+            if server.is_seaweed && at.key.ends_with('/') {
+                let listed = ListedKey { key: at.key, versions: Vec::from_iter(current) };
+                return Ok(SettledKey { listed, was_skipped: false });
+            }
             let cause =
                 format!("{} lists it as an object, but lists no version of it", server.side);
             let unreadable = Some(Box::new(MirrorFault::new(FaultKind::Damaged, cause)));
@@ -254,6 +263,7 @@ struct KeyPages<'a> {
     listing: KeyListing,
     /// The number of keys that wait behind the next one, to be sorted.
     window: usize,
+    pages: u64,
     ready: BTreeMap<String, Vec<ListedVersion>>,
 }
 
@@ -268,7 +278,7 @@ impl<'a> KeyPages<'a> {
             is_current,
             ..VersionQuery::default()
         });
-        Self { server, from, kind, listing, window: 0, ready: BTreeMap::new() }
+        Self { server, from, kind, listing, window: 0, pages: 0, ready: BTreeMap::new() }
     }
 
     fn sorted(self) -> Self {
@@ -283,6 +293,7 @@ impl<'a> KeyPages<'a> {
     async fn fill(&mut self) -> MirrorResult<()> {
         while self.ready.len() <= self.window {
             let Some(query) = self.listing.query().cloned() else { break };
+            self.pages += 1;
             for remote in Box::pin(self.page(&query)).await? {
                 Box::pin(self.add(remote)).await?;
             }
@@ -305,9 +316,9 @@ impl<'a> KeyPages<'a> {
     }
 
     async fn add(&mut self, remote: RemoteKey) -> MirrorResult<()> {
+        // SeaweedFS cleans a prefix like a path, and then lists other keys too.
         if !remote.key.starts_with(&self.from.key) {
-            let cause = format!("{} lists keys outside the prefix", self.server.side);
-            return Err(MirrorFault::new(FaultKind::Refused, cause));
+            return Ok(());
         }
         let at = KeyAddress { bucket: self.from.bucket.clone(), key: remote.key };
         let mut versions = self.ready.remove(&at.key).unwrap_or_default();

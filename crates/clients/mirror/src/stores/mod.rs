@@ -284,9 +284,12 @@ impl MirrorPlace {
     ) -> MirrorResult<Arc<dyn ObjectStore>> {
         let dirs = match self {
             Self::Server(place) => {
-                return Ok(Arc::new(
-                    ServerStore::connect(place, StoreSide::Source, client, clock).await?,
-                ));
+                let server = ServerStore::connect(place, StoreSide::Source, client, clock).await?;
+                if server.is_seaweed {
+                    let cause = "SeaweedFS lists no key in a folder named .uploads or *.versions, so such keys are not copied";
+                    findings.add_once(Severity::Note, cause);
+                }
+                return Ok(Arc::new(server));
             }
             Self::Directories(dirs) => dirs,
         };
@@ -324,10 +327,18 @@ impl MirrorPlace {
     }
 }
 
-/// The files in a drive of MinIO are shards, and must not pass for objects.
+/// The files in a server's drive are shards and secrets, and must not pass for objects.
 #[allow(clippy::disallowed_methods, reason = "an operator's files")]
 fn refuse_part_of_drives(dir: &Path) -> MirrorResult<()> {
     let whole = dir.canonicalize().unwrap_or_default();
+    if folder::is_own_drive(&dir.join(".undercroft")) || whole.ancestors().any(folder::is_own_drive)
+    {
+        let message = format!(
+            "{} holds Undercroft's own files: name the running server instead",
+            dir.display()
+        );
+        return Err(MirrorFault::new(FaultKind::Refused, message));
+    }
     let above = whole.ancestors().map(Path::to_owned);
     let below = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|it| it.path());
     match above.chain(below).find(|it| it.join(SYSTEM_FOLDER).exists()) {

@@ -47,7 +47,7 @@ pub(crate) struct ServerStore {
     pub(super) origin: String,
     /// The random name of an Undercroft's process.
     pub(super) process_id: Option<HeaderValue>,
-    is_seaweed: bool,
+    pub(super) is_seaweed: bool,
     has_health_routes: bool,
     outbound: OutboundClient,
     root: BucketClient,
@@ -99,6 +99,33 @@ async fn get_health(
     reply.map_err(|error| MirrorFault::of_server(side.name(), error.into()))
 }
 
+/// The reply decides the server's kind and guards for the whole run, so a proxy's passing failure must not count.
+async fn get_liveness(
+    client: &OutboundClient,
+    clock: &dyn Clock,
+    origin: &str,
+    side: StoreSide,
+) -> MirrorResult<HttpReply> {
+    let attempt = || async {
+        // A wrong address fails at once.
+        let reply = get_health(client, origin, "live", side)
+            .await
+            .map_err(|fault| MirrorFault { kind: FaultKind::Refused, ..fault })?;
+        match reply.status.as_u16() {
+            status @ (408 | 429 | 500 | 502..) => Err(MirrorFault::new(
+                FaultKind::Passing,
+                format!("{side} is not ready: /minio/health/live answers {status}"),
+            )),
+            _ => Ok(reply),
+        }
+    };
+    retry(clock, attempt).await
+}
+
+fn is_live(reply: &HttpReply) -> bool {
+    reply.status.is_success() && reply.body.is_empty()
+}
+
 pub(super) fn text<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
     headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
@@ -113,8 +140,8 @@ impl ServerStore {
     ) -> MirrorResult<Self> {
         let ServerPlace { endpoint, path, credentials, kind, region } = place;
         let origin = endpoint.origin();
-        let live = get_health(client, &origin, "live", side).await?;
-        let has_health_routes = live.status.is_success() && live.body.is_empty();
+        let live = Box::pin(get_liveness(client, &**clock, &origin, side)).await?;
+        let has_health_routes = is_live(&live);
         let kind = match (kind, text(&live.headers, "server")) {
             (Some(kind), _) => kind,
             (_, "Undercroft") => StoreKind::Undercroft,
@@ -155,6 +182,13 @@ impl ServerStore {
             trouble: Mutex::default(),
         };
         store.try_listing(path.split('/').next().unwrap_or_default()).await?;
+        // Some proxies answer 404 until their server is up.
+        if !has_health_routes
+            && is_live(&Box::pin(get_liveness(client, &**clock, &store.origin, side)).await?)
+        {
+            let message = format!("{side} was still starting. Nothing was changed: run this again");
+            return Err(MirrorFault::new(FaultKind::Refused, message));
+        }
         Ok(store)
     }
 
