@@ -9,6 +9,7 @@ use kv::{Cursor, KvError, control};
 use serde::{Deserialize, Serialize};
 use tenancy::action::iam::IamAction;
 use tenancy::holdings;
+use types::UnixMillis;
 
 use crate::{Actor, Iam, IamError, IamResult, KeyHolder, validation};
 
@@ -16,6 +17,8 @@ use crate::{Actor, Iam, IamError, IamResult, KeyHolder, validation};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ImportedKind {
+    /// The export as a whole, under the deployment id of its MinIO.
+    Export,
     /// A managed policy.
     Policy,
     /// A group.
@@ -42,6 +45,10 @@ pub struct ImportMark {
     pub fingerprint: Option<String>,
     /// Set while an import changes the entry in several commits.
     pub is_unfinished: bool,
+    /// The deployment id of the MinIO that the entry came from, if the import named it.
+    pub source: Option<String>,
+    /// Only for [`ImportedKind::Export`]: the time up to which it had that MinIO's changes.
+    pub as_of_ms: Option<UnixMillis>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -51,10 +58,18 @@ pub(crate) struct ImportRecord {
     mark: ImportMark,
 }
 
+impl ImportMark {
+    /// Whether an import has set the identity's state, or has begun to.
+    pub fn has_state(&self) -> bool {
+        self.fingerprint.is_some() || self.is_unfinished
+    }
+}
+
 impl ImportedKind {
     /// Its name in records and messages.
     pub fn word(self) -> &'static str {
         match self {
+            Self::Export => "export",
             Self::Policy => "policy",
             Self::Group => "group",
             Self::User => "user",

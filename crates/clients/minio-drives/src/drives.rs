@@ -18,6 +18,7 @@ const FORMAT_MAX_BYTES: u64 = 1 << 20;
 /// The drives of one deployment.
 pub struct MinioDrives {
     pub(crate) disk: Arc<dyn Disk>,
+    pub(crate) deployment: Option<String>,
     pub(crate) drives: Vec<MountedDrive>,
     pub(crate) sets: Vec<ErasureSet>,
     /// The directories that are no drives, and the sets that lack drives.
@@ -150,7 +151,7 @@ impl MinioDrives {
         if drives.is_empty() {
             return Err(OpenError::NoDrive(notes.join("; ")));
         }
-        let mut opened = Self { disk, drives, sets, notes, gaps: Vec::new() };
+        let mut opened = Self { disk, deployment, drives, sets, notes, gaps: Vec::new() };
         opened.find_gaps(pools);
         Ok(opened)
     }

@@ -8,8 +8,9 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
-use minio_forms::identities::{ExportedKey, IdentityExport};
+use minio_forms::identities::{ExportOrigin, ExportedKey, IdentityExport};
 use serde_json::{Value, from_value};
+use types::UnixMillis;
 
 use crate::drives::{MinioDrives, SYSTEM_FOLDER};
 use crate::meta::{bytes_of, entries, next};
@@ -73,6 +74,7 @@ impl MinioDrives {
     /// When one is unreadable or may be missing: it may hold a deny, so that the others would allow too much.
     pub fn identities(&self) -> io::Result<IdentityExport> {
         let (mut export, mut outcome) = (IdentityExport::default(), Ok(()));
+        let mut latest = UnixMillis::default();
         self.walk(SYSTEM_FOLDER, IDENTITIES, &mut |entry| {
             let found = match entry {
                 FoundEntry::Key(found) => found,
@@ -84,6 +86,9 @@ impl MinioDrives {
             let path = found.key.strip_prefix(IDENTITIES).unwrap_or_default();
             if path.starts_with("sts/") || path == "format.json" {
                 return ControlFlow::Continue(());
+            }
+            for version in found.versions.iter().flatten() {
+                latest = latest.max(UnixMillis(version.facts.date_ns / 1_000_000));
             }
             let read = self.read_current(found.versions).and_then(|bytes| {
                 let document = serde_json::from_slice(&bytes);
@@ -97,6 +102,7 @@ impl MinioDrives {
             if outcome.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         });
         self.require_complete()?;
+        export.origin = ExportOrigin { deployment: self.deployment.clone(), as_of: Some(latest) };
         outcome.map(|()| export)
     }
 }

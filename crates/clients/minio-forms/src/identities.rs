@@ -6,6 +6,7 @@ use std::io::{self, Read as _, Write as _};
 use rawzip::{CompressionMethod, ZipArchive, ZipArchiveWriter};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+use types::UnixMillis;
 
 /// The most bytes of an export, packed or unpacked.
 pub const EXPORT_MAX_BYTES: usize = 8 << 20;
@@ -21,7 +22,7 @@ pub const GROUPS: &str = "groups";
 pub const KEYS: &str = "serviceAccounts";
 const FOLDER: &str = "iam-assets/";
 
-/// All identities of a MinIO, by name. Each field is one file.
+/// All identities of a MinIO, by name. Each map is one file.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct IdentityExport {
@@ -39,6 +40,18 @@ pub struct IdentityExport {
     pub group_mappings: BTreeMap<String, PolicyMapping>,
     /// The policies of LDAP users.
     pub stsuser_mappings: BTreeMap<String, PolicyMapping>,
+    /// The ZIP file does not hold it.
+    #[serde(skip)]
+    pub origin: ExportOrigin,
+}
+
+/// The source and the age of an export. A mirror sends them as the parameters `source` and `as-of`.
+#[derive(Debug, Default)]
+pub struct ExportOrigin {
+    /// MinIO's deployment id, if it is known.
+    pub deployment: Option<String>,
+    /// For drives, the time of their latest change of an identity. The export of a running MinIO is current.
+    pub as_of: Option<UnixMillis>,
 }
 
 /// A user.

@@ -50,6 +50,10 @@ pub(crate) async fn carry_identities(
         let cause = "its description stays behind, because a key has only a name here";
         findings.add(Severity::Note, cause, &format!("key {id}"));
     }
+    if export.origin.deployment.is_none() {
+        let cause = "MinIO did not give its deployment id, so the target cannot record where these identities came from: allow the key admin:ServerInfo";
+        findings.add_once(Severity::Note, cause);
+    }
     add_root_key(&mut export, root.as_ref(), server, findings);
     let root = root.map(|key| key.access_key_id).unwrap_or_default();
     let mode = import_mode(&job.mandate());
@@ -111,10 +115,14 @@ impl ImportCall<'_> {
         let archive =
             self.export.to_zip().map_err(|error| MirrorFault::new(FaultKind::Refused, error))?;
         let archive = Bytes::from(archive);
+        let origin = &self.export.origin;
+        let as_of = origin.as_of.map(|time| time.0.to_string()).unwrap_or_default();
         let request = || {
             self.server
                 .admin(Method::PUT, "import-iam-v2")
                 .query("root", self.root)
+                .query("source", origin.deployment.as_deref().unwrap_or_default())
+                .query("as-of", &as_of)
                 .query("mode", mode.word())
                 .query("dry-run", dry_run)
                 .document(archive.clone())

@@ -302,6 +302,17 @@ impl ServerStore {
         Box::pin(request.send()).await.map_err(|error| self.fault(error))
     }
 
+    /// MinIO's deployment id; `None` if this key may not read it.
+    async fn deployment(&self) -> MirrorResult<Option<String>> {
+        let reply = match self.send_once(self.admin(Method::GET, "info")).await {
+            Ok(reply) => reply,
+            Err(fault) if fault.kind == FaultKind::Passing => return Err(fault),
+            Err(_) => return Ok(None),
+        };
+        let info: serde_json::Value = serde_json::from_slice(&reply.body).unwrap_or_default();
+        Ok(info.get("deploymentID").and_then(serde_json::Value::as_str).map(str::to_owned))
+    }
+
     fn read_fault(&self, error: S3Error) -> MirrorFault {
         let message = error.to_string().to_lowercase();
         let wants_key = ["encrypt", "customer"].iter().any(|word| message.contains(word));
@@ -552,8 +563,9 @@ impl ObjectStore for ServerStore {
             .read_all(EXPORT_MAX_BYTES)
             .await
             .map_err(|error| self.fault(error.into()))?;
-        let export = IdentityExport::from_zip(&bytes)
+        let mut export = IdentityExport::from_zip(&bytes)
             .map_err(|error| MirrorFault::new(FaultKind::Impossible, error))?;
+        export.origin.deployment = self.deployment().await?;
         let Credentials { access_key_id: id, session_token, .. } = &self.credentials;
         let is_root = !export.users.contains_key(id)
             && !export.svcaccts.contains_key(id)

@@ -68,9 +68,9 @@ mod tests {
         let disabled = StoredEntry { is_inert: true, ..changed.clone() };
         let extended = StoredEntry { has_additions: true, ..untouched.clone() };
         let equal = StoredEntry { is_equal: true, ..changed.clone() };
-        let imported = ImportMark { fingerprint: Some("a".into()), is_unfinished: false };
+        let imported = ImportMark { fingerprint: Some("a".into()), ..ImportMark::default() };
         let half_updated = ImportMark { is_unfinished: true, ..imported.clone() };
-        let half_created = ImportMark { fingerprint: None, is_unfinished: true };
+        let half_created = ImportMark { is_unfinished: true, ..ImportMark::default() };
         let of_0_3 = ImportMark::default();
         for (stored, mark, step) in [
             (None, None, Write),

@@ -6,11 +6,12 @@
 //! A user or group is disabled while it changes, and stays so if one of its policies or groups is missing: that one
 //! may have held a deny.
 //!
-//! Three parameters are ours: `mode`, `dry-run`, and `root`, the name of the source's root user.
+//! These parameters are ours: `mode`, `dry-run`, `source`, `as-of`, and `root`, the name of the source's root user.
 
 mod fit;
 mod merge;
 mod others;
+mod source;
 mod stored;
 mod wanted;
 
@@ -22,6 +23,7 @@ use minio_forms::identities::{
 };
 
 use self::merge::EntryStep;
+use self::source::ImportSource;
 use self::wanted::{EntryRemark, WantedHolder, WantedIdentities, WantedState};
 use crate::call::{AdminCall, AdminReply};
 use crate::error::{AdminError, AdminResult};
@@ -32,6 +34,7 @@ const MARKS_MAX: usize = 200_000;
 struct IdentityImport<'a> {
     call: &'a AdminCall<'a>,
     mode: ImportMode,
+    source: ImportSource,
     marks: BTreeMap<ImportedName, ImportMark>,
     written: BTreeSet<ImportedName>,
     replaced: BTreeSet<ImportedName>,
@@ -44,6 +47,7 @@ struct IdentityImport<'a> {
 pub(super) async fn run(call: &AdminCall<'_>) -> AdminResult<AdminReply> {
     let marks = call.iam().import_marks(&call.actor).await?;
     let mode = mode_of(call)?;
+    let source = ImportSource::of(call, &marks)?;
     let export = runtime::off_the_runtime(|| IdentityExport::from_zip(&call.body))
         .map_err(|error| AdminError::invalid(format!("The archive cannot be read: {error}")))?;
     let mut wanted = runtime::off_the_runtime(|| WantedIdentities::of(call, &export));
@@ -56,6 +60,7 @@ pub(super) async fn run(call: &AdminCall<'_>) -> AdminResult<AdminReply> {
     let mut import = IdentityImport {
         call,
         mode,
+        source,
         marks,
         written: BTreeSet::new(),
         replaced: BTreeSet::new(),
@@ -63,6 +68,7 @@ pub(super) async fn run(call: &AdminCall<'_>) -> AdminResult<AdminReply> {
         kept: BTreeMap::new(),
         problems: std::mem::take(&mut wanted.narrowed),
     };
+    Box::pin(import.mark_export()).await?;
     Box::pin(import.mark_former_import(&wanted)).await?;
     for (entry, state) in wanted.entries {
         match Box::pin(import.entry(&entry, state)).await {
@@ -74,10 +80,9 @@ pub(super) async fn run(call: &AdminCall<'_>) -> AdminResult<AdminReply> {
             outcome => outcome?,
         }
     }
-    let marks = std::mem::take(&mut import.marks);
-    let mut result = import.into_result(&export);
+    let mut result = import.take_result(&export);
     result.adapted = remarks_by_kind(&export, wanted.adapted);
-    Box::pin(others::name_all(call, &export, &marks, &mut result)).await?;
+    Box::pin(others::name_all(call, &export, &import.source, &import.marks, &mut result)).await?;
     Ok(AdminReply::json(&result))
 }
 
@@ -95,10 +100,20 @@ fn mode_of(call: &AdminCall<'_>) -> AdminResult<ImportMode> {
 }
 
 impl IdentityImport<'_> {
+    /// The date is stored first, so an older export cannot undo a part of an interrupted import either.
+    async fn mark_export(&mut self) -> AdminResult<()> {
+        let Some(entry) = self.source.entry() else { return Ok(()) };
+        if self.source.is_outdated {
+            return Ok(());
+        }
+        let mark = ImportMark { as_of_ms: Some(self.source.as_of), ..ImportMark::default() };
+        self.mark(&entry, mark).await
+    }
+
     /// Version 0.3 left no marks, but a key with an exported secret shows that it has imported. Any missing entry may
     /// then have been removed. All get an empty mark before the first gets a full one, so a repetition continues.
     async fn mark_former_import(&mut self, wanted: &WantedIdentities) -> AdminResult<()> {
-        let has_memory = self.marks.values().any(|mark| *mark != ImportMark::default());
+        let has_memory = self.marks.values().any(ImportMark::has_state);
         if has_memory || self.mode == ImportMode::Overwrite || !self.shares_a_key(wanted).await? {
             return Ok(());
         }
@@ -142,15 +157,21 @@ impl IdentityImport<'_> {
             self.kept.insert(entry.clone(), merge::EXTENDED.to_owned());
         }
         match merge::decide(stored.as_ref(), self.marks.get(entry), self.mode) {
+            // An entry that two MinIOs share keeps following the first.
+            EntryStep::Equal if self.source.is_foreign(self.marks.get(entry)) => {}
+            // Agreement with a backup must not hide a change that was made here.
+            EntryStep::Equal if self.source.is_outdated => {}
             EntryStep::Equal => {
                 let fingerprint = stored.map(|stored| stored.fingerprint);
-                self.mark(entry, ImportMark { fingerprint, is_unfinished: false }).await?;
+                let mut mark = self.source.mark(fingerprint);
+                mark.source = mark.source.or_else(|| self.marks.get(entry)?.source.clone());
+                self.mark(entry, mark).await?;
             }
             EntryStep::Keep(reason) => {
                 self.kept.insert(entry.clone(), reason.to_owned());
             }
             EntryStep::Write => {
-                if let Some(reason) = self.reason_to_wait(&state) {
+                if let Some(reason) = self.reason_to_wait(entry, &state) {
                     self.kept.insert(entry.clone(), reason);
                     return Ok(());
                 }
@@ -189,9 +210,18 @@ impl IdentityImport<'_> {
     }
 
     /// A kept policy, group or user may allow more than its namesake in the source, so an import builds nothing on it.
-    fn reason_to_wait(&self, state: &WantedState) -> Option<String> {
+    fn reason_to_wait(&self, entry: &ImportedName, state: &WantedState) -> Option<String> {
         if self.mode == ImportMode::Overwrite {
             return None;
+        }
+        if let Some(objection) = self.source.objection(self.marks.get(entry)) {
+            return Some(objection.to_owned());
+        }
+        if let WantedState::Key(key) = state
+            && let Some(user) = &key.user
+            && self.source.is_foreign(self.marks.get(&ImportedKind::User.named(user)))
+        {
+            return Some(format!("the target's user {user} was imported from another MinIO"));
         }
         let need = state.needs().into_iter().find(|need| self.kept.contains_key(need))?;
         Some(format!(
@@ -209,17 +239,20 @@ impl IdentityImport<'_> {
         let former = self.fingerprint(entry);
         // A policy or a key takes one commit. After a crash it is equal, and the next import marks it.
         if matches!(state, WantedState::Holder(_)) {
-            self.mark(entry, ImportMark { fingerprint: former.clone(), is_unfinished: true })
-                .await?;
+            self.mark(
+                entry,
+                ImportMark { is_unfinished: true, ..self.source.mark(former.clone()) },
+            )
+            .await?;
         }
         stored::write(self.call, &entry.name, state).await?;
         let stored = stored::read(self.call, &entry.name, state).await?;
         // Any other state comes from a concurrent change, which the next import must keep.
         let fingerprint = stored.filter(|it| it.is_equal).map(|it| it.fingerprint).or(former);
-        self.mark(entry, ImportMark { fingerprint, is_unfinished: false }).await
+        self.mark(entry, self.source.mark(fingerprint)).await
     }
 
-    fn into_result(mut self, export: &IdentityExport) -> ImportResult {
+    fn take_result(&mut self, export: &IdentityExport) -> ImportResult {
         let mut kept = Vec::new();
         for (entry, message) in &self.kept {
             let repeats_user = entry.kind == ImportedKind::Key
@@ -233,9 +266,9 @@ impl IdentityImport<'_> {
             self.problems.append(&mut kept);
         }
         ImportResult {
-            added: names_by_kind(export, self.written),
-            replaced: names_by_kind(export, self.replaced),
-            failed: remarks_by_kind(export, self.problems),
+            added: names_by_kind(export, std::mem::take(&mut self.written)),
+            replaced: names_by_kind(export, std::mem::take(&mut self.replaced)),
+            failed: remarks_by_kind(export, std::mem::take(&mut self.problems)),
             kept: remarks_by_kind(export, kept),
             knows_modes: true,
             ..ImportResult::default()
@@ -246,6 +279,7 @@ impl IdentityImport<'_> {
 /// In MinIO, a user's own key is a part of the user.
 fn shown_kind(export: &IdentityExport, entry: &ImportedName) -> String {
     let word = match entry.kind {
+        ImportedKind::Export => entry.kind.word(),
         ImportedKind::Policy => POLICIES,
         ImportedKind::Group => GROUPS,
         ImportedKind::Key if export.svcaccts.contains_key(&entry.name) => KEYS,

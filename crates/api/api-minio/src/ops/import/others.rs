@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use iam::{EntityKind, ImportMark, ImportedKind, ImportedName, KeyInfo};
 use minio_forms::identities::{IdentityExport, ImportResult, KEYS, ROOT_KEY_LABEL, USERS};
 
+use super::source::ImportSource;
 use crate::call::AdminCall;
 use crate::error::AdminResult;
 use crate::identities::is_enabled;
@@ -13,13 +14,15 @@ use crate::ops::keys::is_service_account;
 pub(super) async fn name_all(
     call: &AdminCall<'_>,
     export: &IdentityExport,
+    source: &ImportSource,
     marks: &BTreeMap<ImportedName, ImportMark>,
     result: &mut ImportResult,
 ) -> AdminResult<()> {
     // Every imported key has a chosen secret. Unlike a mark, this also shows those that version 0.3 has imported.
     let may_be_revoked = |info: &KeyInfo| {
         let is_expired = info.key.limits.expires_at_ms.is_some_and(|end| end <= call.context.time);
-        info.key.is_chosen && !info.key.is_disabled && !is_expired
+        let mark = marks.get(&ImportedKind::Key.named(info.key.id.as_str()));
+        info.key.is_chosen && !info.key.is_disabled && !is_expired && !source.is_foreign(mark)
     };
     let mut keys = call.iam().list_keys(&call.actor, None).await?;
     keys.retain(|info| info.key.is_chosen && info.key.id != call.principal.access_key);

@@ -2,6 +2,7 @@
 
 import json
 import re
+import shutil
 import signal
 import unittest
 import urllib.parse
@@ -111,6 +112,14 @@ class CutOver(unittest.TestCase):
         self.assertTrue(all(reads(new, name) for name in ("rotated", "paused", "removed")))
         self.assertEqual(expiry(new), 30)
 
+    def follow_only_later_drives(self, old: Store, new: Store) -> None:
+        kept = named(mirror("./backup", "new", code=1, new=new), "differs")
+        self.assertIn("last import is later", kept["user follows"])
+        self.assertFalse(reads(new, "follows"))
+        admin(old, "PUT", "set-user-status?accessKey=follows&status=enabled")
+        mirror("./drive", "new", code=1, new=new)
+        self.assertTrue(reads(new, "follows"))
+
     def continue_after_a_kill(self, old: Store, new: Store) -> None:
         with start_mirror("old/app", "new/second", "--watch", old=old, new=new) as child:
             wait_for(lambda: code_of(new.s3.head_object, Bucket="second", Key="k") == "ok", "the copy")
@@ -130,10 +139,15 @@ class CutOver(unittest.TestCase):
             files["user_mappings"]["lister"] = {"policy": "list"}
             admin(old, "PUT", "import-iam", archive(**files))
             old.mc(f"admin user svcacct add s {MINIO_ROOT.key_id} --access-key ofroot --secret-key {SECRET} --description backups")
+            # MinIO's other files come and go while it runs.
+            for part in ("app", ".minio.sys/config/iam", ".minio.sys/pool.bin", ".minio.sys/buckets/app/.metadata.bin"):
+                shutil.copytree(f"drive/{part}", f"backup/{part}")
+            shutil.copy("drive/.minio.sys/format.json", "backup/.minio.sys")
             self.follow_the_guide(old, new)
             self.keep_unreadable_settings(old, new)
             self.keep_changes(old, new)
             self.discard_changes(old, new)
+            self.follow_only_later_drives(old, new)
             self.continue_after_a_kill(old, new)
 
 
@@ -158,6 +172,30 @@ class Imports(unittest.TestCase):
         admin(new, "PUT", "import-iam-v2?mode=merge", archive(users={"boss": USER}))
         self.assertEqual(iam.list_access_keys(UserName="boss")["AccessKeyMetadata"], [])
 
+    def refuse_an_older_state(self, new: Store) -> None:
+        route = "import-iam-v2?mode=merge&source=first&as-of="
+        current = readers("shared", "early")
+        for time in (10, 30):
+            admin(new, "PUT", f"{route}{time}", archive(**current))
+        backup = readers("shared", "dismissed")
+        backup["users"]["shared"] = {"secretKey": "revoked-secret"}
+        for _ in range(2):
+            result = admin(new, "PUT", f"{route}20", archive(**backup))
+            self.assertEqual([it["name"] for it in result["kept"]["users"]], ["dismissed", "shared"])
+        self.assertEqual([reads(new, "shared"), reads(new, "dismissed")], [True, False])
+
+    def keep_two_sources_apart(self, new: Store) -> None:
+        second = readers("shared", "late")
+        second["users"]["shared"] = {"secretKey": "second-secret"}
+        second["svcaccts"] = {"robot": USER | {"parent": "shared"}}
+        for _ in range(2):
+            result = admin(new, "PUT", "import-iam-v2?mode=merge&source=second&as-of=5", archive(**second))
+            self.assertIn("another MinIO", result["kept"]["users"][0]["message"])
+            self.assertNotIn("early", result["withdrawn"]["users"])
+        self.assertEqual([reads(new, name) for name in ("shared", "late", "robot")], [True, True, False])
+        admin(new, "PUT", "import-iam-v2?mode=overwrite&source=second", archive(**second))
+        self.assertTrue(reads(new, "shared", "second-secret"))
+
     def exceed_the_limits_of_iam(self, new: Store) -> None:
         deny = allow("GetObject", "app/private", effect="Deny")
         small = {f"p{number}": policy(allow("GetObject", f"other-{number}/*")) for number in range(10)}
@@ -181,6 +219,8 @@ class Imports(unittest.TestCase):
             fill(new, "k", "private")
             self.continue_an_import_of_0_3(new)
             self.spare_a_namesake(new)
+            self.refuse_an_older_state(new)
+            self.keep_two_sources_apart(new)
             self.exceed_the_limits_of_iam(new)
 
 
