@@ -110,10 +110,17 @@ impl KeyPair<'_> {
 
     /// The planner's decision. A loss needs a source that is healthy now, because a pass can take hours.
     pub(crate) async fn ask(&self, harm: Harm) -> Result<Permit, Refusal> {
-        if harm == Harm::Loss && self.job.mandate().allows_losses() {
+        if harm != Harm::Loss {
+            return self.job.mandate().judge(harm);
+        }
+        if self.job.mandate().allows_losses() {
             self.pass.check_health(self.job).await;
         }
-        self.job.mandate().judge(harm)
+        // A loss counts like a removal: one pass surveys it, and the next carries it out.
+        let verdict = self.job.mandate().judge(harm);
+        verdict
+            .and_then(|permit| self.job.budget.lock().spend_on_overwrite(permit))
+            .inspect_err(|_| self.pass.count_overwrite())
     }
 
     /// Names a difference that stays.
@@ -177,7 +184,9 @@ impl KeyPair<'_> {
             );
         }
         let Some(other) = other else { return self.copy_missing(version, Some(id)).await };
-        let mismatch = if !is_listed_alike(version, other) {
+        let mismatch = if version.is_marker && !other.is_marker {
+            Some(Mismatch::Deleted)
+        } else if !is_listed_alike(version, other) {
             self.name_rewritten_wrong_copy(version, other).await?;
             Some(Mismatch::Content)
         } else if version.is_marker {
@@ -292,6 +301,7 @@ impl KeyPair<'_> {
             .write_version(VersionCopy { pair: self, version, id, tags }, permit)
             .await?;
         self.note(Severity::Changed, "it was copied in the last pass", version);
+        self.job.swaps.note_copy(&self.to, id);
         self.job.progress.add_copied(version.size);
         Ok(())
     }
@@ -398,6 +408,14 @@ impl KeyPair<'_> {
         }
         match self.job.writer.amend_version(&self.to, &other.id, amendment, &permit).await {
             Ok(()) => {
+                if harm == Harm::Loss {
+                    let loss = match amendment {
+                        Amendment::ReleaseHold => "its legal hold was released",
+                        _ => "its tags were replaced",
+                    };
+                    self.job.progress.say(&format!("{}: {loss}", self.to.name(Some(&other.id))));
+                    self.job.remark(Severity::Note, loss, &self.name(Some(version)));
+                }
                 let cause = "its tags or its lock were brought over in the last pass";
                 self.note(Severity::Changed, cause, version);
             }

@@ -5,9 +5,26 @@ use crate::copy::VersionCopy;
 use crate::fault::{FaultKind, MirrorFault, MirrorResult};
 use crate::key::KeyPair;
 use crate::plan::objects::{Counterpart, Mismatch, Replacement, TagSet};
-use crate::plan::{Harm, Permit, Refusal};
+use crate::plan::{Harm, Permit};
 use crate::report::Severity;
-use crate::stores::{ListedVersion, NULL_ID, StoreKind};
+use crate::stores::{KeyAddress, ListedVersion, NULL_ID, StoreKind};
+
+/// Undercroft's answer to other content under an id that it has. It follows the checks of permissions.
+const ID_IS_TAKEN: &str = "Another object has this version id";
+
+/// Swaps in two steps take turns, so that a failure or a kill between the steps costs one version at most.
+#[derive(Default)]
+pub(crate) struct SwapTurns {
+    turn: tokio::sync::Mutex<()>,
+    /// The name of a version that was removed, and whose successor has not arrived.
+    unfinished: parking_lot::Mutex<Option<String>>,
+}
+
+impl SwapTurns {
+    pub(crate) fn note_copy(&self, to: &KeyAddress, id: Option<&str>) {
+        self.unfinished.lock().take_if(|name| *name == to.name(id));
+    }
+}
 
 pub(crate) struct VersionSwap<'a> {
     pub(crate) pair: &'a KeyPair<'a>,
@@ -35,23 +52,12 @@ impl VersionSwap<'_> {
             target_date_ns: other.date_ns,
         };
         let harm = replacement.harm();
-        match self.ask(harm).await {
+        match pair.ask(harm).await {
             Err(refusal) => pair.keep(&refusal, &replacement.difference(), version),
             Ok(permit) if harm == Harm::Repair => Box::pin(self.repair(&permit)).await?,
             Ok(permit) => Box::pin(self.overwrite(harm, &permit)).await?,
         }
         Ok(())
-    }
-
-    /// A lost version counts like a removal: one pass surveys it, and the next overwrites it.
-    async fn ask(&self, harm: Harm) -> Result<Permit, Refusal> {
-        let verdict = self.pair.ask(harm).await;
-        if harm != Harm::Loss {
-            return verdict;
-        }
-        verdict
-            .and_then(|permit| self.pair.job.budget.lock().spend_on_overwrite(permit))
-            .inspect_err(|_| self.pair.pass.count_overwrite())
     }
 
     /// A bucket with versioning never rewrites a version, so the old one must go first.
@@ -60,65 +66,63 @@ impl VersionSwap<'_> {
     }
 
     async fn overwrite(&self, harm: Harm, permit: &Permit) -> MirrorResult<()> {
-        let Self { pair, version, id, other } = *self;
+        let Self { pair, version, id, .. } = *self;
         if self.removes_first() && !version.is_marker {
             Box::pin(content::check_source(pair, version)).await?;
         }
-        if !pair.job.mandate().allows_losses() {
-            Box::pin(pair.require_unchanged(other)).await?;
+        Box::pin(self.swap(None, permit)).await?;
+        if harm == Harm::Loss {
+            pair.job.progress.say(&format!("Overwrote {}", pair.to.name(id)));
+        } else if self.removes_first() {
+            let cause = "its version `null` was replaced as in the source, without a history";
+            pair.job.remark(Severity::Note, cause, &pair.name(None));
         }
-        if self.removes_first() {
-            self.remove(permit).await?;
-        }
-        let name = pair.to.name(id);
-        let copied = pair.copy(version, id, None, permit).await;
-        match &copied {
-            Ok(()) if harm == Harm::Loss => pair.job.progress.say(&format!("Overwrote {name}")),
-            Err(_) if self.removes_first() => pair.job.progress.add_removed(&name),
-            _ => {}
-        }
-        copied
+        Ok(())
     }
 
     async fn repair(&self, permit: &Permit) -> MirrorResult<()> {
-        let Self { pair, version, id, other } = *self;
+        let Self { pair, version, id, .. } = *self;
         let tags = self.stored_tags().await?;
-        Box::pin(pair.require_unchanged(other)).await?;
-        if self.removes_first() {
-            Box::pin(self.repair_in_two_steps(&tags, permit)).await?;
-        } else {
-            pair.copy(version, id, Some(&tags), permit).await?;
-        }
+        Box::pin(self.swap(Some(&tags), permit)).await?;
         pair.job.progress.say(&format!("Repaired {}", pair.to.name(id)));
         let cause = "its copy had wrong bytes, and was repaired from the source";
         pair.job.remark(Severity::Note, cause, &pair.name(Some(version)));
         Ok(())
     }
 
-    /// These repairs take turns, so that a failure or a kill between the steps costs one version at most.
-    async fn repair_in_two_steps(&self, tags: &TagSet, permit: &Permit) -> MirrorResult<()> {
+    async fn swap(&self, tags: Option<&TagSet>, permit: &Permit) -> MirrorResult<()> {
         let Self { pair, version, id, other } = *self;
         let job = pair.job;
-        if job.target_kind == StoreKind::Undercroft {
-            // A rehearsal: the server checks this write like the real one, and then keeps the bytes that it has.
-            job.writer
-                .write_version(VersionCopy { pair, version, id, tags: Some(tags) }, permit)
-                .await?;
+        if !job.mandate().allows_losses() {
+            Box::pin(pair.require_unchanged(other)).await?;
         }
-        let mut has_failed = job.has_failed_repair.lock().await;
-        if *has_failed {
-            let message = "its bytes differ, but it was kept, because an earlier repair has failed";
+        if !self.removes_first() {
+            return pair.copy(version, id, tags, permit).await;
+        }
+        if job.target_kind == StoreKind::Undercroft && !version.is_marker {
+            // A rehearsal: the server checks this write like the real one, and then keeps the bytes that it has.
+            let rehearsed =
+                job.writer.write_version(VersionCopy { pair, version, id, tags }, permit).await;
+            rehearsed
+                .or_else(|fault| fault.message.contains(ID_IS_TAKEN).then_some(()).ok_or(fault))?;
+        }
+        let _turn = job.swaps.turn.lock().await;
+        let unfinished = job.swaps.unfinished.lock().clone();
+        if let Some(name) = unfinished {
+            let message = format!("its copy differs, but is kept until {name} has been replaced");
             return Err(MirrorFault::new(FaultKind::Refused, message));
         }
         Box::pin(pair.require_unchanged(other)).await?;
         self.remove(permit).await?;
-        pair.copy(version, id, Some(tags), permit).await.inspect_err(|fault| {
-            *has_failed = true;
+        pair.copy(version, id, tags, permit).await.inspect_err(|fault| {
             job.progress.add_removed(&pair.to.name(id));
-            // The next pass sees only that the target lacks it.
-            let cause =
-                format!("its wrong copy was removed, and the right one then failed: {fault}");
-            job.remark(Severity::Failed, &cause, &pair.name(Some(version)));
+            if !fault.is_gone() {
+                *job.swaps.unfinished.lock() = Some(pair.to.name(id));
+            }
+            // The next pass sees only that the target lacks it, and cannot restore the tags that a repair keeps.
+            let severity = if tags.is_some() { Severity::Failed } else { Severity::Note };
+            let cause = format!("its old copy was removed, and the new one then failed: {fault}");
+            job.remark(severity, &cause, &pair.name(Some(version)));
         })
     }
 

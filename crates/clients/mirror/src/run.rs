@@ -21,6 +21,7 @@ use crate::pass::{BucketCounts, MirrorPass, PassMode};
 use crate::plan::survey::{Clearance, LossBudget};
 use crate::plan::{Mandate, overlaps};
 use crate::progress::MirrorProgress;
+use crate::replace::SwapTurns;
 use crate::report::{BucketTally, Findings, MirrorReport, Severity};
 use crate::settings::{BucketSettings, PendingSettings};
 use crate::stores::location::locate;
@@ -86,8 +87,7 @@ pub(crate) struct MirrorJob {
     pub(crate) outages: SourceOutages,
     pub(crate) terminal: Terminal,
     pub(crate) budget: Mutex<LossBudget>,
-    /// Set once a repair has removed a version without storing it again.
-    pub(crate) has_failed_repair: tokio::sync::Mutex<bool>,
+    pub(crate) swaps: SwapTurns,
     /// The findings that only the copy shows, and no later pass.
     pub(crate) remarks: Mutex<Findings>,
     mandate: Mutex<Mandate>,
@@ -206,7 +206,7 @@ impl MirrorJob {
             outages: SourceOutages::default(),
             terminal: Terminal::default(),
             budget: Mutex::new(LossBudget::new(options.max_removals)),
-            has_failed_repair: tokio::sync::Mutex::new(false),
+            swaps: SwapTurns::default(),
             remarks: Mutex::default(),
             mandate: Mutex::new(options.first_mandate()),
             apart: Mutex::default(),

@@ -28,6 +28,8 @@ pub(crate) enum Counterpart {
 pub(crate) enum Mismatch {
     Content,
     Metadata,
+    /// A delete marker has taken the place of the bytes, as under suspended versioning.
+    Deleted,
     /// Other bytes under the original's size, date and ETag. No ordinary write has this effect.
     WrongBytes,
 }
@@ -72,6 +74,7 @@ impl Replacement {
         };
         match self.mismatch {
             Mismatch::WrongBytes => Harm::Repair,
+            Mismatch::Deleted => Harm::Loss,
             _ if may_be_newer => Harm::Loss,
             _ => Harm::None,
         }
@@ -80,6 +83,7 @@ impl Replacement {
     pub(crate) fn difference(&self) -> String {
         let difference = match self.mismatch {
             Mismatch::Content => "its size, ETag, date or bytes differ",
+            Mismatch::Deleted => return "the source has deleted it".to_owned(),
             Mismatch::Metadata => "its metadata differs",
             Mismatch::WrongBytes => "its bytes differ",
         };

@@ -16,7 +16,7 @@ pub(crate) struct BucketSurvey {
     pub(crate) target_versions: u64,
     /// The versions that only the target has.
     pub(crate) extras: u64,
-    /// The target's own versions that a copy would replace.
+    /// The target's own versions, sets of tags and legal holds that the source's would replace.
     pub(crate) overwrites: u64,
 }
 

@@ -152,17 +152,37 @@ async fn verify_repairs_wrong_bytes_and_spares_later_writes() {
 }
 
 #[tokio::test]
-async fn a_target_that_refuses_uploads_loses_one_wrong_copy_at_most() {
+async fn a_target_that_refuses_uploads_loses_one_old_copy_at_most() {
     for (kind, lost) in [(Undercroft, 0), (Minio, 1)] {
-        let world = World::new([Drives, kind], true);
-        for path in ["app/a", "app/b", "app/c"] {
-            world.source.put(path, original());
-            world.target.put(path, original().scrambled());
+        for copy in [original().scrambled(), Version::null(1, "older")] {
+            let world = World::new([Drives, kind], true);
+            for path in ["app/a", "app/b", "app/c"] {
+                world.source.put(path, original());
+                world.target.put(path, copy.clone());
+            }
+            world.target.set_fate(|mishap, _| mishap == Mishap::UploadFails);
+            let report = world.run(MirrorOptions { verifies: true, ..plain() }).await.to_string();
+            assert_eq!(world.lost.lock().len(), lost, "{report}");
+            assert!(report.contains("Failed:") && report.contains("a mishap"), "{report}");
         }
-        world.target.set_fate(|mishap, _| mishap == Mishap::UploadFails);
-        let report = world.run(MirrorOptions { verifies: true, ..plain() }).await.to_string();
-        assert_eq!(world.lost.lock().len(), lost, "{report}");
-        assert!(report.contains("Failed:") && report.contains("a mishap"), "{report}");
+    }
+}
+
+#[tokio::test]
+async fn a_null_marker_and_a_lost_tag_count_as_removals() {
+    for wanted in [later().into_marker(), original()] {
+        let world = World::new([Minio, Undercroft], true);
+        world.source.put("app/k", wanted);
+        world.target.put("app/k", original().tagged("later"));
+        assert_spared(&world, plain(), "only --delete").await;
+        assert_spared(
+            &world,
+            MirrorOptions { max_removals: Some(0), ..deleting() },
+            "--max-delete",
+        )
+        .await;
+        assert_eq!(world.run(deleting()).await.exit_code, 0);
+        assert_eq!(world.target.snapshot(), world.source.snapshot());
     }
 }
 

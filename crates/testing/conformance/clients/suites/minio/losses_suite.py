@@ -9,7 +9,7 @@ from typing import Any
 
 from harness.cases import main
 from harness.feeds import LIMIT_S, client, versions
-from harness.moves import BINARY, Store, code_of, mirror, named, start_mirror, undercroft
+from harness.moves import BINARY, Store, allow, code_of, mirror, named, policy_file, start_mirror, undercroft
 
 
 def sender(store: Store, operation: str, headers: dict[str, str], query: str = "") -> Any:
@@ -128,6 +128,20 @@ class Losses(unittest.TestCase):
         self.assertIn("snapshots", failed["first/kept"])
         self.assertEqual(code_of(s3.head_object, Bucket="second", Key="kept"), "ok")
 
+    def replace_a_null_version(self, store: Store) -> None:
+        s3 = store.s3
+        s3.create_bucket(Bucket="plain")
+        for body in (b"old", b"newer"):
+            s3.put_object(Bucket="plain", Key="k", Body=body)
+            mirror("s/plain", "s/first/plain", s=store)
+        s3.put_bucket_policy(
+            Bucket="first",
+            Policy=Path(policy_file(allow("PutObject", "first/*", effect="Deny", Principal="*"))).read_text(),
+        )
+        s3.put_object(Bucket="plain", Key="k", Body=b"refused")
+        mirror("s/plain", "s/first/plain", code=1, s=store)
+        self.assertEqual(s3.get_object(Bucket="first", Key="plain/k")["Body"].read(), b"newer")
+
     def test_a_run_keeps_the_targets_changes_and_names_what_it_omits(self) -> None:
         with undercroft() as store:
             self.refuse_overlaps(store)
@@ -136,6 +150,7 @@ class Losses(unittest.TestCase):
             self.spare_an_emptied_bucket(store)
             self.survive_swapped_arguments(store)
             self.spare_what_a_snapshot_keeps(store)
+            self.replace_a_null_version(store)
 
     def test_a_terminal_decides_about_a_large_share(self) -> None:
         for folder, count in (("few", 1), ("many", 7)):
