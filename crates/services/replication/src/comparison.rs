@@ -101,6 +101,10 @@ impl LinkSink {
             Ok(_) if !version.is_covered() => {
                 Remedy::Report("it failed under an earlier rule".to_owned())
             }
+            // A target of 0.3 refuses a version that it has removed only after the whole body.
+            Ok(TargetState::Lacks) if version.is_marked() => {
+                Remedy::Report("it has failed, and the target still lacks it".to_owned())
+            }
             Ok(TargetState::Expired)
                 if version.found.is_head && version.found.version.object().is_some() =>
             {
@@ -120,11 +124,8 @@ impl LinkSink {
     }
 
     fn is_comparable(&self, version: &RuledVersion<'_>) -> bool {
-        let RuledVersion { found, rule, .. } = version;
-        let written_under = found.version.replication().written_under;
-        let was_withheld = found.version.object().is_none()
-            && rule.markers_since.is_some_and(|since| written_under < since);
-        if was_withheld || version.is_replica() || found.needs_customer_key() {
+        let found = &version.found;
+        if version.is_withheld_marker() || version.is_replica() || found.needs_customer_key() {
             return false;
         }
         // A target without our ids shows only current versions, and takes the parked ones in their order.

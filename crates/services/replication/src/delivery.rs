@@ -39,6 +39,13 @@ impl RuledVersion<'_> {
         self.rule.covers(self.found.version.replication().written_under)
     }
 
+    /// Whether it is a delete marker from a time when the rules sent none.
+    pub(crate) fn is_withheld_marker(&self) -> bool {
+        let written_under = self.found.version.replication().written_under;
+        self.found.version.object().is_none()
+            && self.rule.markers_since.is_some_and(|since| written_under < since)
+    }
+
     pub(crate) fn is_replica(&self) -> bool {
         self.found.version.replication().cause == ChangeCause::Replica
     }
@@ -85,7 +92,8 @@ impl LinkSink {
         let Some(version) = self.find(&task.key, Some(task.name)).await? else {
             return Ok(DeliveryOutcome::Done);
         };
-        if matches!(task.kind, TaskKind::Created | TaskKind::Changed) && !version.shares_changes() {
+        let is_from_feed = matches!(task.kind, TaskKind::Created | TaskKind::Changed);
+        if is_from_feed && (!version.shares_changes() || version.is_withheld_marker()) {
             return Ok(DeliveryOutcome::Done);
         }
         self.send(&version, task.kind).await
@@ -99,9 +107,6 @@ impl LinkSink {
     ) -> Result<DeliveryOutcome, String> {
         let _turn = self.link.turns.take(&task.key).await;
         if task.kind == TaskKind::Removed {
-            if !self.sends_removal(task) {
-                return Ok(DeliveryOutcome::Done);
-            }
             return Ok(self.give_way(parked, self.remove(task).await?));
         }
         let Some(version) = self.find(&task.key, Some(task.name)).await? else {
@@ -201,6 +206,9 @@ impl LinkSink {
     }
 
     async fn remove(&self, task: &LinkTask) -> Result<DeliveryOutcome, String> {
+        if !self.sends_removal(task) {
+            return Ok(DeliveryOutcome::Done);
+        }
         match Box::pin(self.link.send_removal(&task.key, task.name)).await {
             Ok(()) => counted(Ok(DeliveryOutcome::Done)),
             Err(error) => self.judge(&error, SendEffect::Deletes).await,

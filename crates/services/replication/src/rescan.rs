@@ -122,7 +122,8 @@ impl LinkSink {
         let Some(version) = self.find(key, Some(name)).await? else { return Ok(None) };
         let is_due = version.found.revision > rescan.after
             && version.is_covered()
-            && version.shares_changes();
+            && version.shares_changes()
+            && !version.is_withheld_marker();
         if !rescan.is_full && !is_due {
             return Ok(None);
         }

@@ -151,15 +151,24 @@ class Links(ConsoleCase):
         rules["Rules"][0] |= changes
         self.s3.put_bucket_replication(Bucket=self.bucket, ReplicationConfiguration=rules)
 
-    def test_an_edited_rule_sends_no_withheld_marker_and_spares_what_waits(self) -> None:
+    def test_an_edited_rule_sends_no_withheld_deletion_and_spares_what_waits(self) -> None:
         self.link("--only-new")
         self.edit_rule(DeleteMarkerReplication={"Status": "Disabled"})
-        self.s3.delete_object(Bucket=self.bucket, Key="deleted")
+        kept = self.put("kept")["VersionId"]
         self.await_all()
+        # The cursor waits at this version, so the new rules judge the deletions behind it.
+        self.line.is_cut = True
+        self.put("first")
+        self.s3.delete_object(Bucket=self.bucket, Key="kept", VersionId=kept)
+        self.s3.delete_object(Bucket=self.bucket, Key="deleted")
         self.edit_rule(DeleteMarkerReplication={"Status": "Enabled"})
+        SITE.replicate(self.bucket, f"{ENDPOINT}/{self.copy}", "--replace", "--keep-deleted=false")
         self.put("later")
-        self.await_link(lambda link: link["comparison"] and link["comparison"]["compared"])
-        self.assertEqual(self.keys_in(self.copy), ["later"])
+        self.await_link(lambda link: link["comparison"] and link["comparison"]["compared"] >= 3)
+        self.assertEqual(self.keys_in(self.copy), ["first", "kept", "later"])
+        self.line.is_cut = False
+        SITE.replicate(self.bucket, f"{self.line.url}/{self.copy}", "--replace")
+        self.await_all()
         self.line.is_cut = True
         self.put("waiting")
         self.edit_rule(Filter={"Prefix": "w"})
