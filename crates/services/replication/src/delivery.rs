@@ -112,11 +112,13 @@ impl LinkSink {
         let Some(version) = self.find(&task.key, Some(task.name)).await? else {
             return Ok(DeliveryOutcome::Done);
         };
+        // Only the creation of an imported version overrides its earlier removal at the target.
+        let may_revive = self.link.keeps_ids() && version.found.version.replication().is_revived;
         let outcome = if !self.link.keeps_ids() && !version.found.is_head {
             self.retry_superseded(&version, task.kind, parked).await?
         } else if parked.cause.as_deref() == Some(DELETED) && self.stays_deleted(&version).await? {
             DeliveryOutcome::Refused(DELETED.to_owned())
-        } else if task.kind == TaskKind::Created {
+        } else if task.kind == TaskKind::Created && !may_revive {
             // An earlier attempt may have arrived, so this one asks first.
             self.send(&version, TaskKind::Scanned).await?
         } else {

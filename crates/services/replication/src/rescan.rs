@@ -7,6 +7,7 @@ use object_records::replica::ChangeCause;
 use object_records::version::VersionName;
 use objects::{Failure, ListRequest, RemovedVersion, VersionPage, VersionsRequest};
 use serde::{Deserialize, Serialize};
+use types::{Revision, UnixMillis};
 
 use crate::link::OpenLink;
 use crate::sink::LinkSink;
@@ -14,6 +15,8 @@ use crate::task::{LinkTask, TaskKind};
 
 /// A scan parks a version that has stalled so often.
 const ATTEMPTS_MAX: u32 = 3;
+/// A version's date may precede its entry by the length of its upload.
+const UPLOAD_MAX_MS: u64 = 24 * 3_600_000;
 
 /// The key and the version behind which a listing continues.
 pub(crate) type ListingMark = Option<(String, String)>;
@@ -24,6 +27,13 @@ enum ScanPosition {
     Versions(ListingMark),
     /// The key of the last record, in hexadecimal.
     Removals(String),
+}
+
+/// Whether the entry of a version with this date may be among those that the scan replaces.
+fn is_within_gap(rescan: &FeedRescan, date: UnixMillis) -> bool {
+    let is_first_copy = rescan.after == Revision(0);
+    let allowance_ms = if is_first_copy { 0 } else { UPLOAD_MAX_MS };
+    date.0.saturating_add(allowance_ms) >= rescan.since_ms.0
 }
 
 impl OpenLink {
@@ -120,8 +130,11 @@ impl LinkSink {
     ) -> Result<Option<ParkedEntry>, String> {
         let _turn = self.link.turns.take(key).await;
         let Some(version) = self.find(key, Some(name)).await? else { return Ok(None) };
+        // An edit of the rule uncovers the versions whose entries the feed has dropped.
+        let was_dropped = version.found.version.replication().written_under > 0
+            && is_within_gap(rescan, version.found.version.last_modified());
         let is_due = version.found.revision > rescan.after
-            && version.is_covered()
+            && (version.is_covered() || was_dropped)
             && version.shares_changes()
             && !version.is_withheld_marker();
         if !rescan.is_full && !is_due {
@@ -165,5 +178,20 @@ impl LinkSink {
             step.failed.extend(failed);
         }
         Ok(step)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_gap_covers_uploads_that_began_before_it_and_a_first_copy_does_not() {
+        let since_ms = UnixMillis(2 * UPLOAD_MAX_MS);
+        let dates = [UnixMillis(0), UnixMillis(since_ms.0 - 1), since_ms];
+        for (after, expected) in [(7, [false, true, true]), (0, [false, false, true])] {
+            let rescan = FeedRescan { after: Revision(after), since_ms, ..FeedRescan::default() };
+            assert_eq!(dates.map(|date| is_within_gap(&rescan, date)), expected);
+        }
     }
 }
