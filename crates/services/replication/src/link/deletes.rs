@@ -181,10 +181,13 @@ impl OpenLink {
                 // Release 0.3 notes no stamp.
                 None => None,
             };
-            if matches == Some(true) {
+            // A client of the target may have restored the same bytes since.
+            let is_later =
+                record.removed.is_some_and(|(at, _)| stored.is_written_after(at, self.clock.now()));
+            if matches == Some(true) && !is_later {
                 return Ok(true);
             }
-            is_in_doubt |= matches.is_none();
+            is_in_doubt |= matches != Some(false);
         }
         // A null version is always older than the link.
         let was_selected = removed != VersionName::Null
@@ -197,7 +200,7 @@ impl OpenLink {
             return Ok(true);
         }
         Err(SendError::Impossible(
-            "no ETag proves that the target's object is the deleted version, so it was kept: delete it there",
+            "the target's object may be another than the deleted version, so it was kept: check it there",
         ))
     }
 }

@@ -284,6 +284,7 @@ impl ObjectDelivery<'_> {
         copies.retain(|copy| copy.key == key && !copy.is_marker && copy.size == object.len);
         let etag = object.etag.to_text();
         copies.sort_by_key(|copy| copy.etag.trim_matches('"') != etag);
+        let mut unlocked = Vec::new();
         for copy in copies.into_iter().take(COPIES_COMPARED_MAX) {
             let request =
                 |method| link.client.object(method, key).query("versionId", &copy.version_id);
@@ -295,15 +296,26 @@ impl ObjectDelivery<'_> {
             if !has_bytes || !stored.has_headers(&object.headers) {
                 continue;
             }
-            if !self.is_protected_by(stored.lock()) {
-                Box::pin(self.put_lock(Some(&copy.version_id), stored.lock())).await?;
-                let locked = StoredHeaders(request(Method::HEAD).send().await?.headers);
-                if !self.is_protected_by(locked.lock()) {
-                    return Err(SendError::Impossible(WEAKER_LOCK));
-                }
+            if self.is_protected_by(stored.lock()) {
+                return Ok(SendOutcome::Held);
             }
-            return Ok(SendOutcome::Held);
+            unlocked.push((copy, stored.lock()));
         }
-        Ok(SendOutcome::Superseded)
+        // Several versions may have the same bytes, and a lock on the wrong copy may be irreversible.
+        if unlocked.len() > 1 {
+            unlocked.retain(|(copy, _)| !copy.is_latest);
+        }
+        match &unlocked[..] {
+            [] => Ok(SendOutcome::Superseded),
+            [(copy, lock)] => Box::pin(self.lock_copy(&copy.version_id, *lock)).await,
+            _ => Err(SendError::Impossible(WEAKER_LOCK)),
+        }
+    }
+
+    async fn lock_copy(&self, id: &str, stored: ObjectLock) -> Result<SendOutcome, SendError> {
+        self.put_lock(Some(id), stored).await?;
+        let head = self.link.client.object(Method::HEAD, self.key).query("versionId", id);
+        let has_lock = self.is_protected_by(StoredHeaders(head.send().await?.headers).lock());
+        if has_lock { Ok(SendOutcome::Held) } else { Err(SendError::Impossible(WEAKER_LOCK)) }
     }
 }

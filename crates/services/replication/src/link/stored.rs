@@ -13,6 +13,9 @@ use types::UnixMillis;
 
 use crate::wire;
 
+/// An upload that is under way at a removal usually ends within this time.
+const LATE_UPLOAD_MAX_MS: u64 = 10_000;
+
 /// The headers in which a target describes a version.
 pub(super) struct StoredHeaders(pub(super) HeaderMap);
 
@@ -42,6 +45,14 @@ impl StoredHeaders {
     /// The header has whole seconds.
     pub(super) fn has_date(&self, date: UnixMillis) -> bool {
         self.date() == Some(date.floor_to_second())
+    }
+
+    /// Whether the target has stored it well after the time `at` of this site. It compares ages, as the clocks may differ.
+    pub(super) fn is_written_after(&self, at: UnixMillis, now: UnixMillis) -> bool {
+        let their_now = UnixMillis::parse_rfc2822(self.text("date")).unwrap_or(now);
+        self.date().is_some_and(|date| {
+            their_now.0.saturating_sub(date.0) + LATE_UPLOAD_MAX_MS < now.0.saturating_sub(at.0)
+        })
     }
 
     /// Whether the ETags prove equal or different bytes. Under KMS, or with other parts, equal bytes get another ETag.
@@ -143,6 +154,13 @@ mod tests {
             headers.insert(HeaderName::from_static(name), HeaderValue::from_static(value));
         }
         StoredHeaders(headers)
+    }
+
+    #[test]
+    fn a_later_write_shows_whatever_the_targets_clock_says() {
+        let minute_old = stored(&[DATE, ("date", "Thu, 01 Jan 1970 00:01:05 GMT")]);
+        assert!(minute_old.is_written_after(UnixMillis(800_000), UnixMillis(900_000)));
+        assert!(!minute_old.is_written_after(UnixMillis(839_000), UnixMillis(900_000)));
     }
 
     #[test]

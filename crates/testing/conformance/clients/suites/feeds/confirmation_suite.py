@@ -214,8 +214,8 @@ class PlainTarget(SitesCase):
         self.assertTrue("tagged" in report and "kms" not in report, report)
         THERE.s3.put_object(Bucket=self.bucket, Key="kms", Body=b"other", **lock)
         self.assertIn("other bytes", HERE.run("replicate", "verify", self.bucket).stdout)
-        older = self.put("held", b"old")["VersionId"]
-        self.put("held", b"newer")
+        older = self.put("held", b"twin")["VersionId"]
+        self.put("held", b"twin")
         wait_for(lambda: self.status("held") == "COMPLETED", "both copies")
         name = {"Bucket": self.bucket, "Key": "held"}
         self.s3.put_object_legal_hold(**name, VersionId=older, LegalHold={"Status": "ON"})
