@@ -9,8 +9,13 @@ use crate::plan::{Harm, Permit};
 use crate::report::Severity;
 use crate::stores::{KeyAddress, ListedVersion, NULL_ID, StoreKind};
 
-/// Undercroft's answer to other content under an id that it has. It follows the checks of permissions.
-const ID_IS_TAKEN: &str = "Another object has this version id";
+/// Whether Undercroft has refused a write only because it has that version. It checks the permissions first.
+fn is_id_taken(fault: &MirrorFault) -> bool {
+    // An upload in parts gets the first answer, and other content the second.
+    ["the target answered 412", "Another object has this version id"]
+        .iter()
+        .any(|it| fault.message.contains(it))
+}
 
 /// Swaps in two steps take turns, so that a failure or a kill between the steps costs one version at most.
 #[derive(Default)]
@@ -103,8 +108,7 @@ impl VersionSwap<'_> {
             // A rehearsal: the server checks this write like the real one, and then keeps the bytes that it has.
             let rehearsed =
                 job.writer.write_version(VersionCopy { pair, version, id, tags }, permit).await;
-            rehearsed
-                .or_else(|fault| fault.message.contains(ID_IS_TAKEN).then_some(()).ok_or(fault))?;
+            rehearsed.or_else(|fault| is_id_taken(&fault).then_some(()).ok_or(fault))?;
         }
         let _turn = job.swaps.turn.lock().await;
         let unfinished = job.swaps.unfinished.lock().clone();

@@ -406,11 +406,15 @@ impl TargetWriter for World {
             tags: copy.tags.unwrap_or(&original.tags).clone(),
             ..original
         };
-        // A bucket with versioning ignores the bytes of a version that it has.
-        if !self.is_versioned || self.target.visible(&path).iter().all(|it| it.id != version.id) {
-            let replaced = self.target.put(&path, version);
-            self.lost.lock().extend(replaced.map(|it| (path, it)));
+        // A bucket with versioning never rewrites a version. This is its answer to an upload in parts.
+        if self.is_versioned && self.target.visible(&path).iter().any(|it| it.id == version.id) {
+            return Err(MirrorFault::new(
+                FaultKind::Gone,
+                "the target answered 412 PreconditionFailed",
+            ));
         }
+        let replaced = self.target.put(&path, version);
+        self.lost.lock().extend(replaced.map(|it| (path, it)));
         Ok(())
     }
 
