@@ -17,6 +17,8 @@ pub struct FoundVersion {
     pub facts: VersionFacts,
     /// The metadata that most drives have.
     pub metadata: BTreeMap<String, Vec<u8>>,
+    /// Set if other metadata has as many drives, or would have with the missing ones.
+    pub is_disputed: bool,
     /// Whether enough drives have it.
     pub quorum: VersionQuorum,
     /// The key's directory on each drive, and that drive's record.
@@ -62,12 +64,12 @@ pub(crate) fn decide(sets: Vec<SetView>) -> Vec<FoundVersion> {
             else {
                 continue;
             };
-            let needed = |drives: usize| {
-                if facts.is_marker { drives.div_ceil(2) } else { facts.data_shards }
-            };
-            let quorum = if copies.len() >= needed(known) {
+            let dissent = copies.iter().filter(|(_, it)| it.metadata != *metadata).count();
+            let is_disputed = dissent > 0 && dissent + (width - known) >= copies.len() - dissent;
+            let needed = if facts.is_marker { width.div_ceil(2) } else { facts.data_shards };
+            let quorum = if copies.len() >= needed {
                 VersionQuorum::Reached
-            } else if copies.len() + (width - known) >= needed(width) {
+            } else if copies.len() + (width - known) >= needed {
                 VersionQuorum::LacksDrives
             } else {
                 VersionQuorum::Leftover
@@ -82,6 +84,7 @@ pub(crate) fn decide(sets: Vec<SetView>) -> Vec<FoundVersion> {
             all.push(FoundVersion {
                 facts: VersionFacts { unreadable, ..facts.clone() },
                 quorum,
+                is_disputed,
                 metadata: metadata.clone(),
                 copies: copies.to_vec(),
             });
@@ -114,6 +117,26 @@ mod tests {
             writes.iter().flat_map(|&(date, drives)| vec![record(date); drives]).collect();
         let found = decide(vec![SetView { records, known: 6 - unknown, width: 6 }]);
         found.iter().map(|it| (it.facts.date_ns, it.facts.unreadable.is_none())).collect()
+    }
+
+    #[test]
+    fn a_vote_that_missing_drives_could_turn_decides_nothing() {
+        let found = |is_marker, holds: &[&str], known| {
+            let facts = VersionFacts { is_marker, data_shards: 2, ..VersionFacts::default() };
+            let records = holds.iter().map(|hold| {
+                let metadata = BTreeMap::from([("hold".to_owned(), hold.as_bytes().to_vec())]);
+                (
+                    PathBuf::new(),
+                    VersionRecord { facts: facts.clone(), metadata, ..VersionRecord::default() },
+                )
+            });
+            decide(vec![SetView { records: records.collect(), known, width: 4 }]).remove(0)
+        };
+        assert!(found(false, &["ON", "OFF"], 2).is_disputed);
+        assert!(!found(false, &["ON", "ON"], 2).is_disputed);
+        assert!(!found(false, &["ON", "ON", "ON", "OFF"], 4).is_disputed);
+        assert_eq!(found(true, &[""], 2).quorum, VersionQuorum::LacksDrives);
+        assert_eq!(found(true, &["", ""], 2).quorum, VersionQuorum::Reached);
     }
 
     #[test]

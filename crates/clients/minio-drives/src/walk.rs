@@ -54,10 +54,13 @@ impl MinioDrives {
             let drive = &self.drives[index];
             match self.disk.list(&drive.root.join(path)) {
                 Ok(entries) => {
-                    // MinIO follows a link in the place of a bucket.
+                    // MinIO follows a link in the place of a bucket. A broken one is a bucket that cannot be listed.
                     let is_linked_bucket = |name: &str| {
                         path.as_os_str().is_empty()
-                            && self.disk.list(&drive.root.join(name)).is_ok()
+                            && !self
+                                .disk
+                                .list(&drive.root.join(name))
+                                .is_err_and(|it| it.kind() == ErrorKind::NotADirectory)
                     };
                     for entry in
                         entries.into_iter().filter(|it| it.is_dir || is_linked_bucket(&it.name))
@@ -65,7 +68,7 @@ impl MinioDrives {
                         names.entry(entry.name).or_default().push(index);
                     }
                 }
-                Err(error) if is_absent(&error) => {}
+                Err(error) if is_absent(&error) && !self.has_broken_link(&drive.root, path) => {}
                 Err(error) => {
                     failed.push(index);
                     let others = self.whole_drives(drive.set).filter(|it| !failed.contains(it));
@@ -80,6 +83,13 @@ impl MinioDrives {
             holders.extend_from_slice(&failed);
         }
         Ok(names)
+    }
+
+    /// Whether the bucket of `path` is a link to nothing, as to a disk that is not mounted.
+    fn has_broken_link(&self, root: &Path, path: &Path) -> bool {
+        let Some(bucket) = path.iter().next() else { return false };
+        self.disk.list(&root.join(bucket)).is_err_and(|it| it.kind() == ErrorKind::NotFound)
+            && self.disk.list(root).is_ok_and(|all| all.iter().any(|it| bucket == it.name.as_str()))
     }
 
     /// Looks up one key without a listing.

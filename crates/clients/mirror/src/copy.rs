@@ -117,8 +117,9 @@ impl VersionCopy<'_> {
         let parts = self.original().parts().await?;
         let upload = self.prepare(server).await?;
         let recorded = self.original().recorded(&upload.details, parts);
-        if !recorded.parts.is_empty() {
-            // An interrupted run may have left an upload. A failure only costs its space.
+        // An interrupted run may have left an upload, but it looks like that of an application.
+        if !recorded.parts.is_empty() && job.mandate().seeks_losses() {
+            // A failure only costs its space.
             drop(server.client(&to.bucket).abort_uploads(&to.key).await);
         }
         let mut description = self.as_recorded(&upload.details, &recorded);

@@ -207,3 +207,19 @@ async fn a_header_that_listings_omit_is_copied_or_named() {
     mirror(source.place(), target.place(), PLAIN).await.assert(3, "not kept its header `expires`");
     mirror(source.place(), target.place(), VERIFY).await.assert(3, "`expires` differs");
 }
+
+#[tokio::test]
+async fn only_delete_aborts_the_open_uploads_of_a_key() {
+    let source = MockServer::new(S3, &[object("k", "1").with("etag", &(md5("parts") + "-1"))]);
+    let open = "<ListMultipartUploadsResult><Upload><Key>k</Key><UploadId>theirs</UploadId></Upload></ListMultipartUploadsResult>";
+    for options in [PLAIN, DELETE] {
+        let target = MockServer::new(S3, &[]);
+        target.habit(move |it, _| match it.method.as_str() {
+            "GET" if it.has("uploads") => Some(reply(open)),
+            "POST" | "DELETE" => Some(refusal(403, "AccessDenied")),
+            _ => None,
+        });
+        mirror(source.place(), target.place(), options.clone()).await.assert(1, "AccessDenied");
+        assert_eq!(target.count(|it| it.has("uploadId")) > 0, options.deletes);
+    }
+}

@@ -69,6 +69,13 @@ fn listed(found: FoundVersion) -> ListedVersion {
         value: it.value.clone(),
         is_full_object: it.is_full_object,
     });
+    let mut details = VersionDetails { checksum, ..VersionDetails::of(pairs) };
+    if found.is_disputed {
+        let cause = "its drives disagree on its metadata, and too few are here to decide";
+        details.tags = Observed::Unknown(cause.to_owned());
+        details.retention = Observed::Unknown(cause.to_owned());
+        details.hold = Observed::Unknown(cause.to_owned());
+    }
     ListedVersion {
         id: facts.id.clone(),
         // Leftovers stand last, and the dates of a listing must not rise.
@@ -77,7 +84,7 @@ fn listed(found: FoundVersion) -> ListedVersion {
         size: facts.size,
         etag: String::from_utf8_lossy(found.metadata.get("etag").map_or(&[], Vec::as_slice))
             .into_owned(),
-        details: Some(Box::new(VersionDetails { checksum, ..VersionDetails::of(pairs) })),
+        details: Some(Box::new(details)),
         unreadable: facts
             .unreadable
             .map(|why| unreadable(why, found.quorum == VersionQuorum::LacksDrives)),
