@@ -123,3 +123,15 @@ async fn the_files_of_a_drive_never_pass_for_objects() {
     }
     assert_eq!(target.contents(), ["a=1"]);
 }
+
+#[tokio::test]
+async fn a_broken_link_on_a_drive_is_a_bucket_that_cannot_be_listed() {
+    let drive = files(&[".minio.sys/format.json", "stray"]);
+    let format = r#"{"id": "one", "xl": {"this": "a", "sets": [["a"]]}}"#;
+    fs::write(drive.path().join(".minio.sys/format.json"), format).unwrap();
+    symlink("unmounted", drive.path().join("big")).unwrap();
+    let out = files(&[]);
+    let outcome = mirror(folder(&drive), folder(&out), PLAIN).await;
+    outcome.assert(1, "cannot be listed");
+    assert!(!outcome.text.contains("stray"), "{}", outcome.text);
+}
