@@ -177,6 +177,8 @@ def check_fresh_object(round: Round, site: str) -> Version:
 
 
 def check_no_echo(round: Round) -> None:
+    # A scan that still runs would offer the fresh replicas to their writer.
+    settle(round)
     fresh = [check_fresh_object(round, site) for site in round.ledger.senders]
     for version in fresh:
         round.tag(version.writer, version, "fresh")

@@ -10,7 +10,7 @@ from suites.operate.operator_model.machine import eventually, expect
 
 from . import checks
 from .features import TAGS, Features, Past
-from .ledger import OTHER, SHORT_LIVED_BYTES, Retention, Version
+from .ledger import OTHER, SHORT_LIVED_BYTES, Fate, Retention, Version
 from .line import Refusal
 from .round import Round
 from .site import SHORT_FEED_ENTRIES
@@ -180,8 +180,9 @@ def snapshot(round: Round) -> None:
     checks.settle(round)
     name = f"snapshot-{len(round.snapshots)}"
     round.sites["A"].admin("POST", f"/v1/buckets/{round.name}/snapshots", name=name)
-    # The ledger has just confirmed these answers.
-    round.snapshots[name] = {key: round.buckets["A"].read(key) for key in round.keys}
+    # The ledger has just confirmed these answers. Only the retry of a parked change may alter one meanwhile.
+    unsure = {it.name.key for it in round.ledger.versions if it.copies["A"].fate in (Fate.EITHER, Fate.HELD_OR_FAILED)}
+    round.snapshots[name] = {key: round.buckets["A"].read(key) for key in round.keys if key not in unsure}
 
 
 def send_failed_again(round: Round) -> None:
