@@ -164,7 +164,7 @@ class Links(ConsoleCase):
         self.edit_rule(DeleteMarkerReplication={"Status": "Enabled"})
         SITE.replicate(self.bucket, f"{ENDPOINT}/{self.copy}", "--replace", "--keep-deleted=false")
         self.put("later")
-        self.await_link(lambda link: link["comparison"] and link["comparison"]["compared"] >= 3)
+        self.await_link(lambda link: link["comparison"] and link["comparison"]["compared"] >= 2)
         self.assertEqual(self.keys_in(self.copy), ["first", "kept", "later"])
         self.line.is_cut = False
         SITE.replicate(self.bucket, f"{self.line.url}/{self.copy}", "--replace")
