@@ -3,10 +3,12 @@
 //! The serde form of the rules is their stored form. Not here: their XML (`api-s3`), and delivery (`events`,
 //! `replication`).
 
+mod deletions;
 mod kind;
 mod notification;
 mod replication;
 
+pub use deletions::DeletionsStart;
 pub use kind::ChangeKind;
 pub use notification::{EventTarget, NotificationRule, NotificationRules};
 pub use replication::{ReplicationRule, ReplicationRules};

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::deletions::{self, DeletionsStart};
 use crate::{RuleFault, are_distinct, require};
 
 /// AWS's limit.
@@ -59,6 +60,9 @@ pub struct ReplicationRule {
     /// The revision up to which an earlier rule for its destination kept delete markers back.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub markers_since: Option<u64>,
+    /// Longer prefixes for which these two differ, because another rule has decided on their keys.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub former_exceptions: BTreeMap<String, DeletionsStart>,
     /// The destination's bit in a version's record of failures.
     pub slot: u8,
 }
@@ -116,35 +120,13 @@ impl ReplicationRules {
             rule.slot = *slots.entry(rule.destination.clone()).or_insert(free.unwrap_or_default());
             let same = former.rules.iter().find(|old| old.selects_like(rule));
             rule.since = same.map_or(revision, |old| old.since);
-            rule.deletes_since = former.deletes_since(rule).unwrap_or(next_commit);
-            let is_earlier = |old: &&ReplicationRule| match same {
-                Some(_) => old.selects_like(rule),
-                None => old.destination == rule.destination,
-            };
-            let withheld_until = |old: &ReplicationRule| {
-                if old.sends_markers() { old.markers_since } else { Some(revision) }
-            };
-            let markers_since =
-                former.rules.iter().filter(is_earlier).filter_map(withheld_until).max();
-            rule.markers_since = markers_since.filter(|_| rule.sends_markers());
             let had_existing = same.is_some_and(|old| old.existing == Some(true));
             if rule.is_enabled && rule.existing == Some(true) && !had_existing {
                 to_fill.insert(rule.destination.clone());
             }
         }
+        deletions::inherit(&mut self.rules, &former.rules, revision, next_commit);
         to_fill
-    }
-
-    /// The revision since which these rules have sent the removals of all keys that `new` selects.
-    fn deletes_since(&self, new: &ReplicationRule) -> Option<u64> {
-        let is_wider = |old: &&ReplicationRule| {
-            old.is_enabled
-                && old.destination == new.destination
-                && old.tags.is_empty()
-                && new.prefix.starts_with(&old.prefix)
-        };
-        let deciding = self.rules.iter().filter(is_wider).max_by_key(|old| old.priority)?;
-        (deciding.deletes == Some(true)).then_some(deciding.deletes_since)
     }
 
     /// The enabled rules of each destination.
