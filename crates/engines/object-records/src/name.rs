@@ -43,6 +43,15 @@ pub struct NameRecord {
     pub removed: Option<(UnixMillis, ChangeCause)>,
     /// The stamp of a removed version; `None` if release 0.3 has written the record, or the sender has named none.
     pub stamp: Option<VersionStamp>,
+    /// The time of the removal on the site that has sent it, if that has named one.
+    pub removed_elsewhere_at: Option<UnixMillis>,
+}
+
+impl NameRecord {
+    /// The time at which a client of any site removed the version, by that site's clock, as far as it is known.
+    pub fn first_removed_at(&self) -> Option<UnixMillis> {
+        self.removed_elsewhere_at.or(self.removed.map(|(at, _)| at))
+    }
 }
 
 impl VersionStamp {
@@ -128,6 +137,8 @@ struct Wire {
     cause: u32,
     #[prost(string, optional, tag = "5")]
     stamp: Option<String>,
+    #[prost(uint64, optional, tag = "6")]
+    removed_elsewhere_at_ms: Option<u64>,
 }
 
 impl Record for NameRecord {
@@ -140,6 +151,7 @@ impl Record for NameRecord {
             removed_at_ms: self.removed.map(|(at, _)| at.0),
             cause: self.removed.map_or(0, |(_, cause)| cause as u32),
             stamp: self.stamp.map(|stamp| stamp.to_string()),
+            removed_elsewhere_at_ms: self.removed_elsewhere_at.map(|at| at.0),
         };
         codec::seal(1, &wire)
     }
@@ -153,6 +165,7 @@ impl Record for NameRecord {
             id: codec::optional(Self::NAME, wire.id.as_deref(), VersionId::from_slice)?,
             removed: wire.removed_at_ms.map(|at| (UnixMillis(at), cause)),
             stamp: codec::optional(Self::NAME, wire.stamp.as_deref(), VersionStamp::parse)?,
+            removed_elsewhere_at: wire.removed_elsewhere_at_ms.map(UnixMillis),
         })
     }
 }
@@ -166,8 +179,11 @@ mod tests {
     fn golden_bytes() {
         let (name, id) = (VersionName::Uuid(VersionId::new(7)), Some(VersionId::new(9)));
         let removed = Some((UnixMillis(5), ChangeCause::Replica));
-        let record = NameRecord { name, id, removed, stamp: None };
-        golden(&record, &format!("010a140a10{:032x}10011210{:032x}18052001", 7, 9));
+        let record = NameRecord { name, id, removed, stamp: None, removed_elsewhere_at: None };
+        let bytes = format!("010a140a10{:032x}10011210{:032x}18052001", 7, 9);
+        golden(&record, &bytes);
+        let dated = NameRecord { removed_elsewhere_at: Some(UnixMillis(4)), ..record };
+        golden(&dated, &format!("{bytes}3004"));
         let key = key(Place { home: Home::of(BucketId::new(3)), key: "a" }, name);
         let expected = [&b"\x15\0\0\0\0\0\0\0\x03a\0\x01"[..], &[0; 15], &[7]].concat();
         assert_eq!(key.as_bytes()[key::HEAD_LEN - 1..], expected);
@@ -177,7 +193,13 @@ mod tests {
     fn golden_bytes_of_a_removed_null_version() {
         let stamp = VersionStamp { date: UnixMillis(3), etag: Some(Etag::of_md5([0x11; 16])) };
         let removed = Some((UnixMillis(5), ChangeCause::Client));
-        let record = NameRecord { name: VersionName::Null, id: None, removed, stamp: Some(stamp) };
+        let record = NameRecord {
+            name: VersionName::Null,
+            id: None,
+            removed,
+            stamp: Some(stamp),
+            removed_elsewhere_at: None,
+        };
         golden(&record, &format!("010a0018052a22332f{}", "31".repeat(32)));
         let key = null_key(Place { home: Home::of(BucketId::new(3)), key: "a" }, stamp);
         assert!(types::hex::encode(key.as_bytes()).ends_with("fffffffffffffffe1111111111111112"));

@@ -39,8 +39,9 @@ pub struct ReplicationFacts {
     pub failed_slots: u8,
     /// Set when an import has brought it, so that another bucket may have a version of the same id.
     pub is_imported: bool,
-    /// Set when that import has followed its removal. Other sites still remember the removal, and must take it back.
-    pub is_revived: bool,
+    /// The time of that import, if it has followed the version's removal. Other sites may still remember the removal,
+    /// or hold the bytes from before it.
+    pub revived_at: Option<UnixMillis>,
 }
 
 /// The identity that a version has on the site that sends it.
@@ -64,6 +65,8 @@ pub struct ReplicaSource {
     /// Set when a policy denies the sender the bypass that changes a stored governance retention to compliance. An
     /// upload does not store it, because its completion changes no stored version.
     pub is_bypass_denied: bool,
+    /// For a removal: the time at which a client removed the version. MinIO and release 0.3 name none.
+    pub removed_at: Option<UnixMillis>,
 }
 
 /// A site's answer about a version of another site, in the header `x-undercroft-replica-state`.
@@ -118,6 +121,7 @@ impl ReplicaSource {
             revives: false,
             is_import: false,
             is_bypass_denied: false,
+            removed_at: None,
         }
     }
 
@@ -171,6 +175,7 @@ impl ReplicaSource {
             revives: wire.revives,
             is_import: wire.is_import,
             is_bypass_denied: false,
+            removed_at: None,
         })
     }
 }
@@ -215,8 +220,8 @@ pub(super) struct FactsWire {
     failed_slots: u32,
     #[prost(bool, tag = "7")]
     is_imported: bool,
-    #[prost(bool, tag = "8")]
-    is_revived: bool,
+    #[prost(uint64, optional, tag = "8")]
+    revived_at_ms: Option<u64>,
 }
 
 impl ReplicationFacts {
@@ -229,7 +234,7 @@ impl ReplicationFacts {
             has_foreign_etag: self.has_foreign_etag,
             failed_slots: self.failed_slots.into(),
             is_imported: self.is_imported,
-            is_revived: self.is_revived,
+            revived_at_ms: self.revived_at.map(|at| at.0),
         })
     }
 
@@ -243,7 +248,7 @@ impl ReplicationFacts {
             has_foreign_etag: wire.has_foreign_etag,
             failed_slots: wire.failed_slots.try_into().ok()?,
             is_imported: wire.is_imported,
-            is_revived: wire.is_revived,
+            revived_at: wire.revived_at_ms.map(UnixMillis),
         })
     }
 }
@@ -260,7 +265,7 @@ mod tests {
             let [first, second] = [0, 1].map(|at| {
                 let (name, zero) = (VersionName::Uuid(VersionId::new(names[at])), UnixMillis(0));
                 let written_ns = Some(dates[at]);
-                let source = ReplicaSource { name, written_ns, etag: None, tags_at: zero, hold_at: zero, is_import: false, revives: false, is_bypass_denied: false };
+                let source = ReplicaSource { name, written_ns, etag: None, tags_at: zero, hold_at: zero, is_import: false, revives: false, is_bypass_denied: false, removed_at: None };
                 assert_eq!(ReplicaSource::from_wire(source.to_wire()), Some(source));
                 source.date_and_id(zero, VersionId::new(0)).1
             });

@@ -43,7 +43,11 @@ impl RuledVersion<'_> {
     pub(crate) fn is_withheld_marker(&self) -> bool {
         let written_under = self.found.version.replication().written_under;
         self.found.version.object().is_none()
-            && self.rule.markers_since.is_some_and(|since| written_under < since)
+            && self
+                .rule
+                .deletions_of(self.key)
+                .markers_since
+                .is_some_and(|since| written_under < since)
     }
 
     pub(crate) fn is_replica(&self) -> bool {
@@ -113,7 +117,8 @@ impl LinkSink {
             return Ok(DeliveryOutcome::Done);
         };
         // Only the creation of an imported version overrides its earlier removal at the target.
-        let may_revive = self.link.keeps_ids() && version.found.version.replication().is_revived;
+        let is_revived = version.found.version.replication().revived_at.is_some();
+        let may_revive = self.link.keeps_ids() && is_revived;
         let outcome = if !self.link.keeps_ids() && !version.found.is_head {
             self.retry_superseded(&version, task.kind, parked).await?
         } else if parked.cause.as_deref() == Some(DELETED) && self.stays_deleted(&version).await? {
@@ -135,7 +140,8 @@ impl LinkSink {
     /// A removal from before the rule stays here: the target may be the copy from which it is to be undone.
     pub(crate) fn sends_removal(&self, task: &LinkTask) -> bool {
         let rule = self.link.rule_of_key(&task.key);
-        rule.is_some_and(|rule| rule.deletes == Some(true) && task.revision.0 >= rule.deletes_since)
+        let rule = rule.filter(|rule| rule.deletes == Some(true));
+        rule.is_some_and(|rule| task.revision.0 >= rule.deletions_of(&task.key).deletes_since)
     }
 
     /// The caller has the key's turn.

@@ -41,6 +41,12 @@ fn a_mirror_refuses_overlaps_asks_and_repairs() {
 }
 
 #[test]
+fn replication_undoes_no_repair_and_releases_no_withheld_deletion() {
+    soak::needs!(Python);
+    pass("feeds/undoing_suite.py", &[]);
+}
+
+#[test]
 fn an_aged_minio_is_read_from_its_drives() {
     soak::needs!(Python, Program("minio"));
     pass("minio/drives_suite.py", &[]);

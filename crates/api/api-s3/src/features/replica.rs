@@ -37,6 +37,7 @@ const RETENTION_AT: &str = "x-minio-source-replication-retention-timestamp";
 /// Asks MinIO not to consult its own targets. This server never does.
 const PROXY: &str = "x-minio-source-proxy-request";
 const REVIVE: &str = VendorHeader::ReplicaRevive.name();
+const REMOVED_AT: &str = VendorHeader::ReplicaRemovedAt.name();
 /// See [`ReplicaSource::is_import`].
 const IMPORT: &str = VendorHeader::ReplicaImport.name();
 const STATE: &str = VendorHeader::ReplicaState.name();
@@ -141,6 +142,7 @@ pub(crate) fn source(call: &Call) -> ApiResult<ReplicaSource> {
         revives: is_set(&call.headers, REVIVE),
         is_import: is_set(&call.headers, IMPORT),
         is_bypass_denied: false,
+        removed_at: nanos(&call.headers, REMOVED_AT)?.map(|nanos| UnixMillis(nanos / 1_000_000)),
     })
 }
 

@@ -48,6 +48,8 @@ vendor_headers! {
     ReplicaHoldAt = "x-minio-source-replication-legalhold-timestamp";
     /// Stores a replica that this site has removed.
     ReplicaRevive = "x-undercroft-revive";
+    /// The time at which a client removed a replica's original.
+    ReplicaRemovedAt = "x-undercroft-removed-at";
     /// Stores a replica as this site's own version.
     ReplicaImport = "x-undercroft-import";
     /// Asks why a version is absent.

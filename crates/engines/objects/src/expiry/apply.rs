@@ -128,9 +128,10 @@ impl RuleJudge<'_> {
             {
                 return Ok(ActionOutcome::Refused);
             }
-            _ => Some(
-                engine.plan_removal(place, &bucket, stored, false, ChangeCause::Lifecycle).await?,
-            ),
+            _ => {
+                let ledger = Ledger::new(engine.now()).caused_by(ChangeCause::Lifecycle);
+                Some(engine.plan_removal(place, &bucket, stored, false, ledger).await?)
+            }
         };
         match planned {
             Some((ledger, _)) => self.commit(ledger, "expired").await,

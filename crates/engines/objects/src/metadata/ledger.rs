@@ -43,7 +43,9 @@ pub(crate) struct Ledger {
     now: UnixMillis,
     cause: ChangeCause,
     /// Set when the batch imports a version that this site has removed.
-    pub(crate) is_revival: bool,
+    pub(crate) revived_at: Option<UnixMillis>,
+    /// Set when the batch repeats a removal that another site has dated.
+    pub(crate) removed_elsewhere_at: Option<UnixMillis>,
     /// The entries for the bucket's feed.
     changes: Vec<Bytes>,
 }
@@ -57,7 +59,8 @@ impl Ledger {
             filed: BTreeSet::new(),
             now,
             cause: ChangeCause::Client,
-            is_revival: false,
+            revived_at: None,
+            removed_elsewhere_at: None,
             changes: Vec::new(),
         }
     }
@@ -199,11 +202,11 @@ impl Ledger {
             self.guard(Guard::Absent(place.kept_key(id)));
         }
         let mut new = new.placed(id, self.lineage(naming, is_head, null_version));
-        let ReplicationFacts { cause, written_under, is_revived, .. } = self.new_facts();
+        let ReplicationFacts { cause, written_under, revived_at, .. } = self.new_facts();
         match &mut new {
             Version::Object(object) => {
                 object.replication =
-                    ReplicationFacts { cause, written_under, is_revived, ..object.replication };
+                    ReplicationFacts { cause, written_under, revived_at, ..object.replication };
                 object.snapshot = self.new_head();
                 self.attach(place, object, bytes);
             }
@@ -213,7 +216,13 @@ impl Ledger {
             }
         }
         if let VersionName::Uuid(_) = name {
-            let record = NameRecord { name, id: Some(id), removed: None, stamp: None };
+            let record = NameRecord {
+                name,
+                id: Some(id),
+                removed: None,
+                stamp: None,
+                removed_elsewhere_at: None,
+            };
             self.overwrite(name::key(place, name), record.encode());
         }
         self.announce(place, kind, name, new.object());
@@ -238,7 +247,7 @@ impl Ledger {
         ReplicationFacts {
             cause: if is_noted { self.cause } else { ChangeCause::Client },
             written_under: replicated.map_or(0, |bucket| bucket.revision.0),
-            is_revived: self.is_revival,
+            revived_at: self.revived_at,
             ..ReplicationFacts::default()
         }
     }
@@ -277,7 +286,13 @@ impl Ledger {
         id: Option<VersionId>,
         stamp: Option<VersionStamp>,
     ) {
-        let record = NameRecord { name, id, removed: Some((self.now, self.cause)), stamp };
+        let record = NameRecord {
+            name,
+            id,
+            removed: Some((self.now, self.cause)),
+            stamp,
+            removed_elsewhere_at: self.removed_elsewhere_at,
+        };
         // Release 0.3 reads only this record, also for a null version.
         self.overwrite(name::key(place, name), record.encode());
         if let Some(stamp) = stamp.filter(|_| name == VersionName::Null) {
@@ -295,6 +310,7 @@ impl Ledger {
             id: Some(head.id()),
             removed: Some((self.now, self.cause)),
             stamp: Some(VersionStamp::of(head)),
+            removed_elsewhere_at: None,
         };
         self.put(name::expired_marker_key(place), record.encode());
     }

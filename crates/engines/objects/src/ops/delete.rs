@@ -254,7 +254,7 @@ impl Engine {
                         &key.bucket,
                         &found,
                         order.bypasses_governance,
-                        ChangeCause::Client,
+                        Ledger::new(self.now()),
                     )
                     .await?,
                 ),
@@ -301,14 +301,14 @@ impl Engine {
         Ok(Some((ledger, DeleteOutcome::Marked(name))))
     }
 
-    /// The batch that removes a version for good. It guards the revisions of `bucket` and `version`.
+    /// Makes `ledger` remove a version for good. It guards the revisions of `bucket` and `version`.
     pub(crate) async fn plan_removal(
         &self,
         place: Place<'_>,
         bucket: &BucketState,
         version: &StoredVersion,
         bypasses_governance: bool,
-        cause: ChangeCause,
+        mut ledger: Ledger,
     ) -> Result<(Ledger, DeleteOutcome), Failure> {
         let (waiver, outcome) = match &version.version {
             Version::Object(object) => {
@@ -316,7 +316,6 @@ impl Engine {
             }
             Version::Marker(_) => (LockWaiver::default(), DeleteOutcome::MarkerRemoved),
         };
-        let mut ledger = Ledger::new(self.now()).caused_by(cause);
         ledger.bucket_unchanged(bucket);
         let successor =
             if version.is_head { self.read_successor(place, version).await? } else { None };

@@ -7,11 +7,12 @@ use object_records::replica::{ChangeCause, ReplicaState};
 use object_records::version::{Version, VersionName};
 use outbound::RequestBody;
 use s3_client::S3Error;
+use types::UnixMillis;
 
-use super::inspect::HeadAnswer;
+use super::inspect::{HeadAnswer, OTHER_BYTES};
 use super::send::{NOT_STORED, OTHER_VERSION};
 use super::stored::StoredHeaders;
-use super::{OpenLink, SendError, SendOutcome, SendReason};
+use super::{Evidence, OpenLink, SendError, SendOutcome, SendReason, TargetState};
 use crate::setup::keeps_versions;
 use crate::target::TargetKind;
 use crate::wire;
@@ -85,10 +86,16 @@ impl OpenLink {
             return Box::pin(self.send_current_state(key, name)).await;
         }
         // A resync of the other site may have brought it back since.
-        let held = self.read(key, Some(name)).await?.map(|it| VersionStamp::of(&it.version));
+        let held = self.read(key, Some(name)).await?.map(|it| it.version);
+        if let Some(version) = &held {
+            Box::pin(self.remove_unrepaired_copy(key, version)).await?;
+        }
+        let held = held.as_ref().map(VersionStamp::of);
         if name != VersionName::Null {
             if held.is_none() {
-                self.delete_version(key, name, None).await?;
+                let removed_at =
+                    self.removals(key, name).await?.pop().and_then(|it| it.first_removed_at());
+                self.delete_version(key, name, None, removed_at).await?;
             }
             return Ok(());
         }
@@ -105,15 +112,36 @@ impl OpenLink {
                 HeadAnswer::Absent(reason) => reason.is_some(),
             };
             if is_meant {
-                self.delete_version(key, name, record.stamp).await?;
+                self.delete_version(key, name, record.stamp, record.first_removed_at()).await?;
             }
         }
         Ok(())
     }
 
+    /// A repair removes a version and imports it again, and a link that lags sees only the result. The removal is still
+    /// due if the target has the former bytes. The import's own entry follows, and sends the right ones.
+    async fn remove_unrepaired_copy(&self, key: &str, version: &Version) -> Result<(), SendError> {
+        let Some(object) = version.object().filter(|it| self.distrusts_etag(it)) else {
+            return Ok(());
+        };
+        let name = version.name();
+        let HeadAnswer::Object(stored) = self.look_for(key, version).await? else { return Ok(()) };
+        // The target's own null version has another date.
+        if name == VersionName::Null && !stored.has_date(object.last_modified) {
+            return Ok(());
+        }
+        let content = Box::pin(self.compare_content(key, object, &stored, Evidence::Bytes)).await?;
+        if content != TargetState::Other(OTHER_BYTES) {
+            return Ok(());
+        }
+        let stamp = (name == VersionName::Null).then(|| VersionStamp::of(version));
+        Ok(self.delete_version(key, name, stamp, object.replication.revived_at).await?)
+    }
+
     /// The removals of versions of this name since the rule of `key` sends removals.
     async fn removals(&self, key: &str, name: VersionName) -> Result<Vec<NameRecord>, SendError> {
-        let since = self.rule_of_key(key).map_or(u64::MAX, |rule| rule.deletes_since);
+        let since =
+            self.rule_of_key(key).map_or(u64::MAX, |rule| rule.deletions_of(key).deletes_since);
         let mut records = self.engine.export_removals_of(self.target.bucket_id, key, name).await?;
         records.retain(|(_, revision)| revision.0 >= since);
         Ok(records.into_iter().map(|(record, _)| record).collect())
@@ -124,12 +152,16 @@ impl OpenLink {
         key: &str,
         name: VersionName,
         stamp: Option<VersionStamp>,
+        removed_at: Option<UnixMillis>,
     ) -> Result<(), S3Error> {
         let kind = self.target.kind;
         let mut request =
             wire::as_replica(self.client.object(Method::DELETE, key), &kind.spell(name));
         if let Some(stamp) = stamp.filter(|_| kind == TargetKind::Undercroft) {
             request = wire::with_stamp(request, stamp);
+        }
+        if let Some(at) = removed_at.filter(|_| kind == TargetKind::Undercroft) {
+            request = request.header("x-undercroft-removed-at", wire::date_text(at));
         }
         match request.send().await {
             Err(error) if ["NoSuchKey", "NoSuchVersion"].contains(&error.code()) => Ok(()),

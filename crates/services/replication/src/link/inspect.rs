@@ -15,6 +15,7 @@ use super::{OpenLink, SendError};
 use crate::target::TargetKind;
 
 pub(super) const ITS_TAGS: &str = "its tags";
+pub(super) const OTHER_BYTES: &str = "other bytes";
 pub(super) const CONFUSED_KEY: &str =
     "never sent: the target takes its key for another, so rename it";
 const DAY_S: u64 = 24 * 3600;
@@ -176,7 +177,7 @@ impl OpenLink {
         if !is_identical && !stored.has_headers(&object.headers) {
             return Ok(TargetState::Other("other headers or metadata"));
         }
-        if has_bytes.is_some() {
+        if has_bytes.is_some() && !self.distrusts_etag(object) {
             return Ok(TargetState::Holds);
         }
         if evidence == Evidence::Headers {
@@ -184,7 +185,13 @@ impl OpenLink {
         }
         let get = self.reading(Method::GET, key, name);
         let is_same = Box::pin(self.has_same_bytes(key, object, get)).await?;
-        Ok(if is_same { TargetState::Holds } else { TargetState::Other("other bytes") })
+        Ok(if is_same { TargetState::Holds } else { TargetState::Other(OTHER_BYTES) })
+    }
+
+    /// A repair imports a version again, with other bytes under the same id and ETag. A target that stores our ETags
+    /// may still have the former bytes.
+    pub(super) fn distrusts_etag(&self, object: &Object) -> bool {
+        self.keeps_ids() && object.replication.revived_at.is_some()
     }
 
     /// Whether `get` returns the bytes of `object`.

@@ -8,7 +8,7 @@ use object_records::version::{Version, VersionName};
 use objects::{ExportedVersion, ObjectLock, VersionStamp};
 use s3_client::{S3Error, UploadFeature, UploadReceipt, VersionQuery};
 
-use super::inspect::{CONFUSED_KEY, HeadAnswer, ITS_TAGS};
+use super::inspect::{CONFUSED_KEY, HeadAnswer, ITS_TAGS, OTHER_BYTES};
 use super::stored::StoredHeaders;
 use super::{Evidence, OpenLink, SendError, SendOutcome, SendReason, TargetState};
 use crate::setup::keeps_versions;
@@ -23,6 +23,8 @@ const COPIES_COMPARED_MAX: usize = 16;
 pub(super) const OTHER_VERSION: &str = "the target has another object under its version id; both were kept. Delete one of \
     them, or copy this one onto itself to give it a new id";
 pub(super) const NOT_STORED: &str = "the target accepted it, but does not serve it; check the versioning of its bucket, and whether it takes such a key";
+const UNREPAIRED: &str = "it was imported again, and the target still has other bytes under its id. Repair the target \
+    with `undercroft mirror --repair-only`, or delete that version there and run `undercroft replicate resync --revive`";
 const WEAKER_LOCK: &str = "the target has its bytes, but does not show its lock. Set the lock there, or allow the key \
     s3:GetObjectRetention and s3:GetObjectLegalHold";
 const EXPIRED_UNLOCKED: &str = "the target expired it before its lock arrived; `undercroft replicate resync --revive` \
@@ -53,7 +55,7 @@ impl OpenLink {
         let version = &found.version;
         let is_head = found.is_head;
         let is_revival = reason == SendReason::Created
-            && version.replication().is_revived
+            && version.replication().revived_at.is_some()
             && self.target.kind == TargetKind::Undercroft;
         let reason = if is_revival { SendReason::Scanned { revives: true } } else { reason };
         // A target without our ids makes each write current, so it takes versions only in their order.
@@ -118,6 +120,9 @@ impl ObjectDelivery<'_> {
                 let content = link.compare_content(key, object, &stored, Evidence::Bytes).await?;
                 if content == TargetState::Holds {
                     return Box::pin(self.update(&stored)).await.map(Some);
+                }
+                if content == TargetState::Other(OTHER_BYTES) && link.distrusts_etag(object) {
+                    return Err(SendError::Impossible(UNREPAIRED));
                 }
             }
             HeadAnswer::Marker(_) => {}

@@ -209,7 +209,13 @@ mod tests {
     #[test]
     fn the_removal_of_a_null_version_spares_another() {
         let removed = Some((UnixMillis(9_000), ChangeCause::Client));
-        let unstamped = NameRecord { name: VersionName::Null, id: None, removed, stamp: None };
+        let unstamped = NameRecord {
+            name: VersionName::Null,
+            id: None,
+            removed,
+            stamp: None,
+            removed_elsewhere_at: None,
+        };
         let own = stored(&[ETAG, DATE]);
         for (ms, byte, is_meant) in [(5_400, 0x11, true), (6_000, 0x11, false), (5_400, 2, false)] {
             let stamp = VersionStamp { date: UnixMillis(ms), etag: Some(Etag::of_md5([byte; 16])) };

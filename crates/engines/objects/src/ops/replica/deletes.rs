@@ -73,7 +73,8 @@ impl Engine {
     /// Removes a version that another site has removed, unless its lock keeps it. One that has not arrived yet never will.
     ///
     /// # Errors
-    /// [`ReplicaError::Differs`] if a removal without a stamp meets this site's own null version, or another [`Failure`].
+    /// [`ReplicaError::Differs`] if a removal without a stamp meets this site's own null version,
+    /// [`ReplicaError::Revived`] if an import has undone the removal, or another [`Failure`].
     #[runtime::boxed]
     pub async fn remove_replica(
         &self,
@@ -109,13 +110,12 @@ impl Engine {
                 return Err(ReplicaError::Differs.into());
             }
             if is_same != Some(false) {
-                // Until the other site has the version back, it can only repeat the earlier removal.
-                let is_revived = facts.is_revived && !source.is_import;
-                if is_revived && !self.is_delivered(place, bucket, stored).await? {
+                if self.precedes_revival(place, bucket, stored, source).await? {
                     return Err(ReplicaError::Revived.into());
                 }
-                let removal = self.plan_removal(place, bucket, stored, false, ChangeCause::Replica);
-                return removal.await.map(Some);
+                let mut ledger = Ledger::new(self.now()).caused_by(ChangeCause::Replica);
+                ledger.removed_elsewhere_at = source.removed_at;
+                return self.plan_removal(place, bucket, stored, false, ledger).await.map(Some);
             }
         }
         // A removal replaces the record of an expiry: a marker must not return, and a resync must repeat the removal.
@@ -123,10 +123,28 @@ impl Engine {
             return Ok(None);
         }
         let mut ledger = Ledger::new(self.now()).caused_by(source.cause());
+        ledger.removed_elsewhere_at = source.removed_at;
         state.guard(&mut ledger);
         ledger.key_unchanged(place, &state.key);
         ledger.bury(place, source.name, state.id, source.stamp());
         Ok(Some((ledger, DeleteOutcome::Absent)))
+    }
+
+    /// Whether `removal` may be older than an import that has brought `stored` back. A resync repeats such removals.
+    async fn precedes_revival(
+        &self,
+        place: Place<'_>,
+        bucket: &BucketState,
+        stored: &StoredVersion,
+        removal: &ReplicaSource,
+    ) -> Result<bool, Failure> {
+        let revived_at = stored.version.replication().revived_at;
+        let Some(revived_at) = revived_at.filter(|_| !removal.is_import) else { return Ok(false) };
+        match removal.removed_at {
+            Some(removed_at) => Ok(removed_at < revived_at),
+            // Until the sender has the version back, it can only repeat the earlier removal.
+            None => Ok(!self.is_delivered(place, bucket, stored).await?),
+        }
     }
 
     /// Whether the version has targets, and all have confirmed it.

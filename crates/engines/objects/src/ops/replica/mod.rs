@@ -12,7 +12,7 @@
 //! 2. **Versions have one order.** Each site derives it from the identity, so equal sets have the same current version.
 //! 3. **A removal wins over a write.** It leaves a record, even if the version has not arrived or has expired here.
 //!    Only an operator undoes it: by a resync that revives, or by an import. An imported version is then sent as a
-//!    revival, and refuses removals until its targets have it back.
+//!    revival. Each removal carries the time at which its client made it, and the imported version refuses earlier ones.
 //! 4. **Changes to a version merge.** The later tags win, and a lock only grows.
 //!
 //! Lifecycle is a third writer. Its changes are never sent, and it judges a history that may be incomplete. So each of
@@ -32,6 +32,8 @@
 //!   which is then `FAILED`. With equal bytes, each stands for the other, but only its own removal ends it.
 //! * Records of removals last 180 days, and a restore of metadata loses the latest. A resync from the other site
 //!   repeats the removals that it knows, those that it has received included.
+//! * A site whose clock is behind may date a new removal before an import. The refusal then keeps the version, and the
+//!   sender names it. A removal without a time counts as new once the imported version has reached its targets.
 //! * A lock refuses a removal, and the loosening of a lock is not sent.
 //! * A machine of release 0.3 keeps rules 2 to 4 only.
 

@@ -9,7 +9,7 @@ use object_records::version::{self, DeleteMarker, Version, VersionName};
 use object_records::{Place, Record as _};
 use tenancy::Authorized;
 use tenancy::action::ReplicateObject;
-use types::{Revision, VersionId};
+use types::{Revision, UnixMillis, VersionId};
 
 use super::ReplicaPlace;
 use crate::engine::Engine;
@@ -61,6 +61,19 @@ impl NameState {
                 ledger.delete(read.key.clone());
             }
         }
+    }
+
+    /// Whether this site has removed the version, or a null version with its ETag. A repair may correct the milliseconds
+    /// of a date along with the bytes, which gives a null version another stamp.
+    fn has_removed_like(&self, source: &ReplicaSource) -> bool {
+        let mut stamps = self.records.iter().filter_map(|read| read.record?.stamp);
+        self.removed.is_some() || stamps.any(|it| it.etag.is_some() && it.etag == source.etag)
+    }
+
+    /// The time of an import that undoes the removal. It follows that removal even if the other site's clock is ahead.
+    fn revival_time(&self, now: UnixMillis) -> UnixMillis {
+        let removals = self.records.iter().filter_map(|read| read.record?.first_removed_at());
+        removals.map(|at| UnixMillis(at.0.saturating_add(1))).fold(now, UnixMillis::max)
     }
 
     /// For a delete marker: whether it has expired here, but would hide the current object.
@@ -195,7 +208,9 @@ impl Engine {
             return Ok(None);
         }
         let mut ledger = Ledger::new(self.now()).caused_by(source.cause());
-        ledger.is_revival = source.is_import && state.removed.is_some();
+        if source.is_import && state.has_removed_like(source) {
+            ledger.revived_at = Some(state.revival_time(self.now()));
+        }
         state.claim(&mut ledger);
         let displaced = self.read_displaced(place, state.key).await?;
         Ok(displaced.map(|displaced| ReplicaPlace::Free(Box::new(ledger), Box::new(displaced))))
@@ -229,8 +244,6 @@ impl Engine {
 
 #[cfg(test)]
 mod tests {
-    use types::UnixMillis;
-
     use super::*;
 
     #[test]
@@ -240,6 +253,7 @@ mod tests {
             id: Some(version::ordered_id(UnixMillis(10), VersionId::new(7))),
             removed: Some((UnixMillis(20), ChangeCause::Lifecycle)),
             stamp: None,
+            removed_elsewhere_at: None,
         };
         let of = |ms| removal_of(&record, Some(VersionStamp { date: UnixMillis(ms), etag: None }));
         assert_eq!(of(10), Some(ChangeCause::Lifecycle));

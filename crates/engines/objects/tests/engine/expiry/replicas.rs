@@ -206,3 +206,28 @@ async fn a_repeated_removal_spares_a_version_that_was_imported_since() {
     assert!(matches!(refused, Err(Failure::Replica(ReplicaError::Revived))));
     assert_eq!(site.history("k").await, "1");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_imported_version_refuses_the_removal_that_it_undid_and_takes_a_later_one() {
+    let site = RuledWorld::new().await;
+    site.receive().await;
+    // The sender's clock is an hour ahead.
+    let removed_at = UnixMillis(site.clock.now().0 + 3_600_000);
+    for (key, source) in [("id", site.object(1)), ("null", site.null(1))] {
+        let removal = ReplicaSource { removed_at: Some(removed_at), ..source };
+        site.deliver(key, source).await;
+        assert_eq!(site.remove(key, removal).await.ok(), Some(DeleteOutcome::Removed));
+        let records = site.world.engine.export_removals_of(site.bucket().await, key, source.name);
+        let (record, _) = records.await.expect("records").remove(0);
+        assert_eq!(record.first_removed_at(), Some(removed_at), "a resync repeats this time");
+
+        site.deliver(key, ReplicaSource { is_import: true, ..source }).await;
+        let refused = site.remove(key, removal).await;
+        assert!(matches!(refused, Err(Failure::Replica(ReplicaError::Revived))), "{key}");
+        assert_eq!(site.history(key).await, "1");
+
+        let later = ReplicaSource { removed_at: Some(UnixMillis(removed_at.0 + 1)), ..source };
+        assert_eq!(site.remove(key, later).await.ok(), Some(DeleteOutcome::Removed));
+    }
+    site.world.check().await;
+}

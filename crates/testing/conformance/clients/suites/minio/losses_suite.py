@@ -5,39 +5,22 @@ import pty
 import subprocess
 import unittest
 from pathlib import Path
-from typing import Any
 
 from harness.cases import main
-from harness.feeds import LIMIT_S, client, versions
-from harness.moves import BINARY, Store, allow, code_of, mirror, named, policy_file, start_mirror, undercroft
-
-
-def sender(store: Store, operation: str, headers: dict[str, str], query: str = "") -> Any:
-    """A client that adds these to each request of `operation`, and sends no checksum."""
-
-    def change(request: Any, **_: Any) -> None:
-        for name in [it for it in request.headers if "checksum" in it.lower()]:
-            del request.headers[name]
-        for name, value in headers.items():
-            request.headers.add_header(name, value)
-        request.url += query
-
-    s3 = client("s3", store.url)
-    s3.meta.events.register(f"before-sign.s3.{operation}", change)
-    return s3
-
-
-def forge_copy(store: Store, source: str, target: str, key: str) -> None:
-    """Stores other bytes under the id, date and ETag of the original, as 0.3 did from MinIO's drives."""
-    head = store.s3.head_object(Bucket=source, Key=key)
-    forged = {
-        "x-minio-source-replication-request": "true",
-        "x-undercroft-import": "true",
-        "x-minio-source-etag": head["ETag"],
-        "x-minio-source-mtime": head["LastModified"].isoformat(),
-    }
-    query = f"?versionId={head['VersionId']}" if "VersionId" in head else ""
-    sender(store, "PutObject", forged, query).put_object(Bucket=target, Key=key, Body=b"WRONG")
+from harness.feeds import LIMIT_S, versions
+from harness.moves import (
+    BINARY,
+    Store,
+    allow,
+    code_of,
+    forge_copy,
+    mirror,
+    named,
+    policy_file,
+    sender,
+    start_mirror,
+    undercroft,
+)
 
 
 class Losses(unittest.TestCase):
