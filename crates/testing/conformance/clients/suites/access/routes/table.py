@@ -131,6 +131,7 @@ REPLICAS = [
     Route("CompleteMultipartUpload of a replica", ALTERS, "s3:PutObject", S3("POST /$bucket/big?uploadId=$replica_upload", REPLICA, PARTS), WRITES_REPLICA),
     Route("CopyObject that retags a replica", ALTERS, "s3:PutObjectTagging s3:PutObjectVersionTagging", S3("PUT /$bucket/doc?versionId=$version", REPLICA | RETAG), "s3:ReplicateTags"),
     Route("DeleteObject of a replica", ALTERS, "s3:DeleteObjectVersion", S3("DELETE /$bucket/doc?versionId=$version", REPLICA), "s3:ReplicateDelete"),
+    Route("DeleteObject of a replica, with its time", ALTERS, "s3:DeleteObjectVersion", S3("DELETE /$bucket/doc?versionId=$version", REPLICA | {"x-undercroft-removed-at": "2026-01-01T00:00:00Z"}), "s3:ReplicateDelete"),
     Route("DeleteObject that adds a replica's marker", ALTERS, "s3:DeleteObject", S3(f"DELETE /$bucket/doc?{FOREIGN}", REPLICA | {"x-minio-source-deletemarker": "true"}), "s3:ReplicateDelete"),
 ]
 
