@@ -7,7 +7,7 @@ use object_records::replica::{ChangeCause, ReplicaState};
 use object_records::version::{Version, VersionName};
 use outbound::RequestBody;
 use s3_client::S3Error;
-use types::UnixMillis;
+use types::{UnixMillis, VersionId};
 
 use super::inspect::{HeadAnswer, OTHER_BYTES};
 use super::send::{NOT_STORED, OTHER_VERSION};
@@ -175,12 +175,17 @@ impl OpenLink {
             return Ok(());
         }
         let head = self.read(key, None).await?;
+        let mut unsent_marker = None;
         if let Some(head) = &head {
-            let Some(rule) = self.rule_for(key, &head.version) else { return Ok(()) };
-            // A version from before an `--only-new` rule stays here.
-            if rule.covers(head.version.replication().written_under) {
-                let reason = SendReason::Scanned { revives: false };
-                return Box::pin(self.send(key, head, rule, reason)).await.map(drop);
+            match self.rule_for(key, &head.version) {
+                Some(rule) if rule.covers(head.version.replication().written_under) => {
+                    let reason = SendReason::Scanned { revives: false };
+                    return Box::pin(self.send(key, head, rule, reason)).await.map(drop);
+                }
+                // A version from before an `--only-new` rule stays here.
+                Some(_) => {}
+                // So does a marker of lifecycle, but the removed version must not stay current at the target.
+                None => unsent_marker = Some(head.version.ordered_id()),
             }
         }
         let HeadAnswer::Object(stored) = self.look(key, removed, None).await? else {
@@ -190,7 +195,7 @@ impl OpenLink {
         if current.is_some_and(|object| stored.matches_bytes(object) != Some(false)) {
             return Ok(());
         }
-        if self.is_removed_copy(key, removed, &stored).await? {
+        if self.is_removed_copy(key, removed, &stored, unsent_marker).await? {
             self.client.object(Method::DELETE, key).send().await?;
         }
         Ok(())
@@ -203,10 +208,13 @@ impl OpenLink {
         key: &str,
         removed: VersionName,
         stored: &StoredHeaders,
+        unsent_marker: Option<VersionId>,
     ) -> Result<bool, SendError> {
         let last_expiry = self.engine.export_last_expiry(self.target.bucket_id, key).await?;
+        // The target keeps what an expiry or a withheld marker hides, and that may have the bytes of an older version.
+        let last_kept = last_expiry.max(unsent_marker);
         let mut is_in_doubt = false;
-        for record in self.removals(key, removed).await?.iter().filter(|it| it.id > last_expiry) {
+        for record in self.removals(key, removed).await?.iter().filter(|it| it.id > last_kept) {
             let matches = match record.stamp.map(|stamp| stamp.etag) {
                 Some(Some(etag)) => stored.matches_etag(etag),
                 Some(None) => Some(false),

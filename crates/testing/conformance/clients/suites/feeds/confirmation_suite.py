@@ -197,6 +197,24 @@ class PlainTarget(SitesCase):
         HERE.catch_up(self.bucket)
         self.assertEqual(self.there("own")["Body"].read(), b"theirs")
 
+    def test_a_removal_counts_above_a_marker_of_lifecycle_and_not_below_it(self) -> None:
+        self.link("--kind", "s3")
+        older = self.put("below", b"twin")["VersionId"]
+        self.put("below", b"twin")
+        self.put("above", b"expired")
+        rule = {"Status": "Enabled", "Filter": {}, "Expiration": {"Days": 1}}
+        self.s3.put_bucket_lifecycle_configuration(Bucket=self.bucket, LifecycleConfiguration={"Rules": [rule]})
+        wait_for(lambda: self.s3.list_objects_v2(Bucket=self.bucket)["KeyCount"] == 0, "the expiry")
+        self.s3.delete_bucket_lifecycle(Bucket=self.bucket)
+        newer = self.put("above", b"deleted")["VersionId"]
+        HERE.catch_up(self.bucket)
+        self.assertEqual(self.there("above")["Body"].read(), b"deleted")
+        self.s3.delete_object(Bucket=self.bucket, Key="above", VersionId=newer)
+        self.s3.delete_object(Bucket=self.bucket, Key="below", VersionId=older)
+        HERE.catch_up(self.bucket)
+        self.assertRaises(ClientError, self.there, "above")
+        self.assertEqual(self.there("below")["Body"].read(), b"twin")
+
     def test_the_habits_of_other_servers_cause_no_false_answer(self) -> None:
         server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), OddTarget)
         threading.Thread(target=server.serve_forever, daemon=True).start()
