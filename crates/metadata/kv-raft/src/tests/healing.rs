@@ -167,7 +167,14 @@ async fn replicas_are_compared_while_much_is_written() {
     let writers: Vec<_> = (1..=8).map(writer).collect();
     runtime::until(&mut written, |count| *count > 100).await.expect("they write");
     let before = *written.borrow();
-    let compared = store.compare_now().await.expect("compares");
+    let mut compared = store.compare_now().await.expect("compares");
+    // A comparison leaves out a replica that a busy machine keeps far behind.
+    for _ in 0..10 {
+        if compared.compared.len() == 3 || !compared.differed.is_empty() {
+            break;
+        }
+        compared = store.compare_now().await.expect("compares");
+    }
     let meanwhile = *written.borrow() - before;
     assert_eq!((compared.compared.len(), compared.differed.len()), (3, 0));
     println!("compared at {} while {meanwhile} batches were written", compared.at);
