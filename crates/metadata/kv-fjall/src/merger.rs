@@ -135,8 +135,14 @@ mod tests {
             tree.l0_run_count() < 8 && first.is_some_and(|tables| tables <= 16)
         };
         let (never, nothing) = (Condvar::new(), Mutex::new(()));
-        let mut looks = (0..3000).map(|_| never.wait_for(&mut nothing.lock(), LOOK));
-        assert!(looks.any(|_| is_merged()), "{} runs wait", tree.l0_run_count());
+        // The bound is on a standstill: each merge syncs, so a busy disk takes any time.
+        let mut idle_looks = 0;
+        while !is_merged() {
+            let version = tree.current_version().id();
+            never.wait_for(&mut nothing.lock(), LOOK);
+            idle_looks = if tree.current_version().id() == version { idle_looks + 1 } else { 0 };
+            assert!(idle_looks < 3000, "no merge happens, and {} runs wait", tree.l0_run_count());
+        }
         assert_eq!(spaces[0].prefix(&[]).count(), 8192);
     }
 }
