@@ -130,18 +130,23 @@ mod tests {
             batch.commit().expect("commits");
         }
         let tree = &spaces[0].keyspace.tree;
-        let is_merged = || {
-            let first = (1..7).filter_map(|level| tree.level_table_count(level)).find(|n| *n > 0);
-            tree.l0_run_count() < 8 && first.is_some_and(|tables| tables <= 16)
+        // The size of each level, in full tables.
+        let sizes = || {
+            let version = tree.current_version();
+            version.iter_levels().map(|level| level.size() / TABLE_BYTES).collect::<Vec<_>>()
         };
+        // The library fills levels from the last one up, and aims at 8 and 80 tables in the two above it.
+        // Level 4 may stay empty: the library begins it only with the next merge of level 0.
+        let is_merged =
+            || tree.l0_run_count() < 8 && matches!(sizes()[..], [_, 0, 0, 0, ..=16, ..=96, _]);
         let (never, nothing) = (Condvar::new(), Mutex::new(()));
-        // The bound is on a standstill: each merge syncs, so a busy disk takes any time.
+        // The bound is on a standstill, because merges under load take any time.
         let mut idle_looks = 0;
         while !is_merged() {
             let version = tree.current_version().id();
             never.wait_for(&mut nothing.lock(), LOOK);
             idle_looks = if tree.current_version().id() == version { idle_looks + 1 } else { 0 };
-            assert!(idle_looks < 3000, "no merge happens, and {} runs wait", tree.l0_run_count());
+            assert!(idle_looks < 3000, "no merge happens; levels: {:?}", sizes());
         }
         assert_eq!(spaces[0].prefix(&[]).count(), 8192);
     }
