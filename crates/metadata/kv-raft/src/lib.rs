@@ -48,6 +48,7 @@ mod identity;
 mod ids;
 mod import;
 mod inspect;
+mod jump;
 pub mod log;
 mod machine;
 mod members;
@@ -615,9 +616,10 @@ impl Kv for Raft {
         if let Err(error) = self.check_open() {
             return shared.known(id, error);
         }
+        let jumps = batch.jump().is_some();
         let (mut request, answer) = Request::new(Demand::Commit { id, batch });
         request.deadline = shared.deadline();
-        match shared.queue.push(request) {
+        let outcome = match shared.queue.push(request) {
             Ok(()) => match answer.await {
                 Ok(done) => done.and_then(Done::outcome),
                 // Whoever was to answer has gone, and has said nothing about this batch.
@@ -629,7 +631,11 @@ impl Kv for Raft {
             // What is pending is looked at first: it is settled only after its outcome is known.
             Err(_) if shared.queue.is_pending(id) => Ok(Outcome::Unknown),
             Err((_, error)) => shared.known(id, error),
+        }?;
+        if jumps && let Outcome::Committed(revision) = outcome {
+            Box::pin(jump::purge_logs(shared, revision)).await;
         }
+        Ok(outcome)
     }
 
     async fn watch(&self, prefix: &Key, after: Revision) -> Result<Box<dyn Watcher>, KvError> {

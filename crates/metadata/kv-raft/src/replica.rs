@@ -32,7 +32,7 @@ use super::snapshots;
 use super::transport::{
     Answering, Ask, Chunks, Proposed, SnapshotMeta, Told, Transport, Unreached,
 };
-use super::types::{LeaderId, LogId, Payload, TypeConfig, Vote};
+use super::types::{LeaderId, Payload, TypeConfig, Vote};
 use super::witnesses::ReadConfirmer;
 
 /// The consensus library.
@@ -431,14 +431,8 @@ impl Replica {
         if self.room_warning().is_none() {
             return;
         }
-        let (snapshot, purged) = {
-            let metrics = self.library.metrics();
-            let metrics = metrics.borrow_watched();
-            let index = |id: &Option<LogId>| id.as_ref().map(|id| id.index);
-            (index(&metrics.snapshot), index(&metrics.purged))
-        };
-        // The library's first snapshot includes the entries that the start has replayed, which are not persisted.
-        let snapshot = snapshot.min(self.machine.status().persisted);
+        let purged = self.library.metrics().borrow_watched().purged.as_ref().map(|id| id.index);
+        let snapshot = self.durable_snapshot();
         // Both return at once, and fail only when it has stopped.
         // The purge comes first: a snapshot needs room for a table.
         if let Some(upto) = snapshot.filter(|_| snapshot > purged) {
@@ -447,6 +441,13 @@ impl Replica {
         if self.machine.backlog_bytes() >= SHORTEN_BYTES {
             let _ = self.library.trigger().snapshot().await;
         }
+    }
+
+    /// The entry up to which its log may be purged.
+    pub(super) fn durable_snapshot(&self) -> Option<u64> {
+        let snapshot = self.library.metrics().borrow_watched().snapshot.as_ref().map(|id| id.index);
+        // The library's first snapshot includes the entries that the start has replayed, which are not persisted.
+        snapshot.min(self.machine.status().persisted)
     }
 
     /// Whether its file system has less room than is to stay free.

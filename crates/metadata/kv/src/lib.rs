@@ -7,7 +7,7 @@
 //! |---|---|
 //! | [`memory`] | the engine for tests and simulation |
 //! | [`remote`], [`line`](mod@line) | a client for a process without records, and the network that it needs |
-//! | [`transfer`] | backups, and moves between engines |
+//! | [`transfer`], [`jump`] | backups, and moves between engines; why revisions do not repeat after a restore |
 //! | [`control`], [`lease`], [`sql`] | the kinds of control records; a duty for one process at a time; rows for SQL queries |
 //! | [`interpose`] | lets a test stand in front of any engine |
 //! | [`engine`], [`codec`] | parts that engines share |
@@ -32,6 +32,7 @@ mod cursor;
 pub mod engine;
 mod floor;
 pub mod interpose;
+pub mod jump;
 mod key;
 pub mod lease;
 pub mod line;

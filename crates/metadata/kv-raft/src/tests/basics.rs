@@ -88,3 +88,27 @@ async fn a_filled_store_serves_what_it_was_filled_with() {
     assert!(store.import().await.map(drop).is_err(), "only once");
     close(&store).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_jump_of_the_revision_lasts_and_stays_in_no_log() {
+    const FLOOR: Revision = Revision(1 << 50);
+    let bed = Bed::steady(3);
+    let store = bed.create().await;
+    open_session(&store).await;
+    must(&store, 1, put("/before", b"x")).await;
+    let before_jump = store.shared.fresh().await.expect("answers").applied();
+    let mut batch = put("/restored", b"x");
+    batch.jump_above(FLOOR);
+    let jumped = must(&store, 2, batch).await;
+    assert!(jumped > FLOOR);
+    close(&store).await;
+
+    let store = bed.open().await;
+    for replica in store.shared.open_replicas() {
+        let purged = replica.log.state().purged.map(|id| id.index);
+        assert!(purged > before_jump, "{purged:?} {before_jump:?}");
+    }
+    assert!(must(&store, 3, put("/after", b"x")).await > jumped);
+    agree(&store, 3).await;
+    close(&store).await;
+}

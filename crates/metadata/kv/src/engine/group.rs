@@ -247,7 +247,8 @@ impl<'a, B: Base> Group<'a, B> {
                 return Ok(self.remember(id, memo));
             }
         }
-        let revision = self.base.revision_after(self.revision);
+        let floor = self.revision.max(batch.jump().unwrap_or_default());
+        let revision = self.base.revision_after(floor);
         let (stage, bytes) = self.stage(batch.writes, revision)?;
         if self.bytes - self.bytes_before + bytes > CHANGES_MAX_BYTES {
             return Err(crowded().into());

@@ -140,6 +140,7 @@ static CHECKS: &[(&str, Check)] = checks![
     watches::a_snapshot_and_a_watch_join,
     slices::no_later_commit_is_at_or_below_the_settled_revision,
     slices::an_ordered_commit_is_above_the_earlier_ones_of_all_slices,
+    slices::a_jump_lifts_all_slices_and_watchers_follow_it,
     slices::pages_cross_slices_in_order,
     slices::guards_on_what_is_only_read_exclude_each_other,
     model::random_batches_agree_with_a_map,

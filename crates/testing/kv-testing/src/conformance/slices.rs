@@ -1,6 +1,7 @@
 //! What holds across slices, and so in every store.
 
 use kv::{Batch, Direction, Guard, Key, KeyRange, Outcome, Slices, Write};
+use types::Revision;
 
 use super::{Client, at_once, data, pages, path};
 
@@ -36,6 +37,25 @@ pub(super) async fn an_ordered_commit_is_above_the_earlier_ones_of_all_slices(cl
     let mut batch = Batch { is_ordered: true, ..Batch::default() };
     batch.put(item(2, 0), "x");
     assert!(client.must(batch).await > earlier);
+}
+
+pub(super) async fn a_jump_lifts_all_slices_and_watchers_follow_it(client: &Client) {
+    const FLOOR: Revision = Revision(1 << 52);
+    let jump = |floor| {
+        let mut batch = Batch::default();
+        batch.jump_above(floor).put(path("/restored"), "x");
+        batch
+    };
+    let before = client.put(&path("/before"), "x").await;
+    let mut watcher = client.store.watch(&path("/restored"), before).await.expect("watches");
+    let jumped = client.must(jump(FLOOR)).await;
+    assert!(jumped > FLOOR, "{jumped}");
+    let seen = watcher.next().await.expect("the history is kept").continue_value();
+    assert_eq!(seen.expect("the store is open")[0].revision, jumped);
+    for slice in [0, 9, 15] {
+        assert!(client.put(&item(slice, 0), "x").await > jumped);
+    }
+    assert!(client.must(jump(Revision(1))).await > jumped, "a jump never goes back");
 }
 
 pub(super) async fn pages_cross_slices_in_order(client: &Client) {
