@@ -371,6 +371,11 @@ impl<'t> Transaction<'t> {
             if needs_format_2 && !formats::is_format_2(&*iam.kv).await? {
                 return Err(IamError::NeedsFormat2);
             }
+            // A new entity or key guards the absence of its name. Any other change stays within its entity's limits, and
+            // an entity cannot be deleted before its policies and memberships.
+            if !batch.guards.iter().any(|guard| matches!(guard, kv::Guard::Absent(_))) {
+                batch.frees_room();
+            }
             revision.raise(&mut batch)?;
             let committed = commit_known(&*iam.kv, (iam.writer)(), batch).await?;
             if let Some((staged, revision)) = staged_key.zip(committed) {

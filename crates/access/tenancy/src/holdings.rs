@@ -31,11 +31,11 @@ impl LeftoverRemoval {
     /// # Errors
     /// The key of the tenant's record cannot be made.
     pub fn new(tenant: AccountId, mut batch: Batch) -> Result<Self, KvError> {
-        batch.guard(Guard::Absent(account::record_key(tenant)?)).use_reserve();
+        batch.guard(Guard::Absent(account::record_key(tenant)?)).frees_room();
         Ok(Self(batch))
     }
 
-    /// The batch to commit. It has two more operations than the one that was given.
+    /// The batch to commit. It has three more operations than the one that was given.
     pub fn into_batch(self) -> Batch {
         self.0
     }

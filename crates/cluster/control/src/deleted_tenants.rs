@@ -21,7 +21,7 @@ const INTERVAL: Duration = Duration::from_secs(3600);
 /// The pause after a round that had work, which may have met a conflict.
 const RECHECK: Duration = Duration::from_secs(5);
 /// Leaves room for the guards of a [`LeftoverRemoval`].
-const RECORDS_PER_BATCH: usize = limits::SMALL_BATCH_MAX_OPS - 2;
+const RECORDS_PER_BATCH: usize = limits::SMALL_BATCH_MAX_OPS - 3;
 /// Kinds whose first part is an account, and on which no other record depends once the tenant has no data.
 const PLAIN_KINDS: [ControlKind; 8] = [
     control::EVENT_TARGET,

@@ -132,6 +132,7 @@ impl FeedKeeper {
             let mut batch = Batch::default();
             ended.iter().for_each(|(consumer, ..)| edit.remove(consumer));
             edit.finish(&mut batch)?;
+            batch.frees_room();
             self.store.commit(batch).await?;
         }
         Ok(true)

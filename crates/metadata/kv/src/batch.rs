@@ -6,7 +6,14 @@ use types::{Revision, limits};
 use crate::{Key, KeyRange};
 
 /// No record has this key: see [`Batch::use_reserve`].
-pub(crate) const RESERVE_MARK: &str = "/reserve";
+const RESERVE_MARK: &str = "/reserve";
+/// No record has this key: see [`Batch::frees_room`].
+const FREEING_MARK: &str = "/frees-room";
+
+/// Whether a guard on the absence of `key` only marks its batch, and always holds.
+pub(crate) fn is_mark(key: &Key) -> bool {
+    [RESERVE_MARK, FREEING_MARK].iter().any(|mark| key.as_bytes() == mark.as_bytes())
+}
 
 /// A condition that must hold when the batch commits.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -121,16 +128,39 @@ impl Batch {
         })
     }
 
-    /// Lets a nearly full store take this batch, because it leads to free space or revokes access. The mark is a guard
-    /// that always holds, so every engine and every release can carry it.
+    /// Lets a nearly full store take this batch in the first half of its reserve, because it revokes access or may lead to
+    /// free space. The mark is a guard that always holds, so every engine and every release can carry it.
     pub fn use_reserve(&mut self) -> &mut Self {
-        self.guards.extend(Key::control(RESERVE_MARK).ok().map(Guard::Absent));
-        self
+        self.mark(RESERVE_MARK)
+    }
+
+    /// Lets a full store take this batch for as long as it takes deletes, because it frees space or stops growth.
+    ///
+    /// What such batches add must be bounded by what is stored already, such as one record for each thing that is being
+    /// deleted: a tenant that repeats its request must not use up the reserve. It adds two guards, because an older
+    /// release knows only the mark of [`Self::use_reserve`].
+    pub fn frees_room(&mut self) -> &mut Self {
+        self.use_reserve().mark(FREEING_MARK)
     }
 
     pub(crate) fn uses_reserve(&self) -> bool {
-        let is_mark = |key: &Key| key.as_bytes() == RESERVE_MARK.as_bytes();
-        self.guards.iter().any(|guard| matches!(guard, Guard::Absent(key) if is_mark(key)))
+        self.has_mark(RESERVE_MARK)
+    }
+
+    pub(crate) fn is_freeing_room(&self) -> bool {
+        self.has_mark(FREEING_MARK)
+    }
+
+    fn mark(&mut self, mark: &str) -> &mut Self {
+        if !self.has_mark(mark) {
+            self.guards.extend(Key::control(mark).ok().map(Guard::Absent));
+        }
+        self
+    }
+
+    fn has_mark(&self, mark: &str) -> bool {
+        let is_it = |key: &Key| key.as_bytes() == mark.as_bytes();
+        self.guards.iter().any(|guard| matches!(guard, Guard::Absent(key) if is_it(key)))
     }
 
     /// Bytes of its keys and values, those of guards among them.

@@ -125,12 +125,13 @@ impl Slices {
 
     /// See [`Self::of_demand`].
     pub fn of_batch(batch: &Batch) -> Self {
+        if batch.jump().is_some() {
+            return Self::ALL;
+        }
         let own = |key| Self::one(Self::slice_of(key));
         let read = batch.guards.iter().map(|guard| match guard {
             Guard::EmptyRange(range) => Self::of_range(range),
-            Guard::Absent(key) if key.as_bytes() == crate::batch::RESERVE_MARK.as_bytes() => {
-                Self(0)
-            }
+            Guard::Absent(key) if crate::batch::is_mark(key) => Self(0),
             Guard::Absent(key)
             | Guard::Exists(key)
             | Guard::Revision(key, _)
@@ -219,7 +220,7 @@ mod tests {
         let of = |guarded: &Key, written: &Key| {
             Slices::of_batch(
                 Batch::default()
-                    .use_reserve()
+                    .frees_room()
                     .unchanged(guarded.clone(), None)
                     .put(written.clone(), ""),
             )

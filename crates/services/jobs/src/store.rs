@@ -208,6 +208,8 @@ impl Jobs {
     ) -> Result<Option<Revision>, JobError> {
         let mut batch = Batch::default();
         control::put(&mut batch, key(&job.id())?, read, job)?;
+        // Jobs free what snapshots and backups kept. Each stands for work that the store has accepted already.
+        batch.frees_room();
         Ok(commit_known(&*self.kv, (self.writer)(), batch).await?)
     }
 

@@ -91,7 +91,7 @@ pub(crate) async fn plan(
     let mut limits = found.as_ref().map(|found| decode(&found.value)).unwrap_or_default();
     change(&mut limits);
     let mut batch = Batch::default();
-    batch.guard(Guard::Revision(owner, revision));
+    batch.guard(Guard::Revision(owner, revision)).frees_room();
     batch.unchanged(key.clone(), found.map(|found| found.revision));
     if limits == TenantLimits::default() {
         batch.write(Write::Delete(key));

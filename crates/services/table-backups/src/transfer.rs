@@ -279,6 +279,10 @@ impl Transfer {
         } else {
             Write::Put(mark, Default::default())
         });
+        // All that an ended transfer still does is to remove its files.
+        if self.ended_at_ms.is_some() {
+            batch.frees_room();
+        }
         Ok(batch)
     }
 }

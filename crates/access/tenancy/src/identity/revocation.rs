@@ -43,6 +43,8 @@ pub async fn revoke_role_sessions(
     let at_ms = last.map_or(now, |last| now.max(UnixMillis(last.at_ms.0.saturating_add(1))));
     let following = KeyRange::prefix(&REVOKED_SESSIONS.prefix(&[])?).starting_at(key.successor());
     control::put(batch, key, revision, &Revocation { v: FORMAT_VERSION, at_ms })?;
+    // A full store must not keep a user from being disabled or deleted, and each user has one such record at most.
+    batch.frees_room();
     let Some(following) = following else { return Ok(()) };
     for entry in kv.scan(&following, EXAMINED_RECORDS, Direction::Forward).await?.entries {
         let record = control::parse::<Revocation>(&entry.value);

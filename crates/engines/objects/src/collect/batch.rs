@@ -10,8 +10,8 @@ use crate::metadata::commit::Verdict;
 
 /// Batches under way at once: commits are durable in groups.
 const AT_ONCE: usize = 4;
-/// Bytes of a batch are far below the limit: no value here is longer than a record.
-const OPS_MAX: usize = limits::SMALL_BATCH_MAX_OPS;
+/// Bytes of a batch are far below the limit: no value here is longer than a record. Two operations are left for a mark.
+const OPS_MAX: usize = limits::SMALL_BATCH_MAX_OPS - 2;
 
 /// A change that is right by itself, and nothing when a guard of it does not hold.
 #[derive(Clone, Debug, Default)]
@@ -68,6 +68,10 @@ impl Engine {
                 owners.extend(item.guards.iter().map(|_| at));
                 batch.guards.extend(item.guards.iter().cloned());
                 batch.writes.extend(item.writes.iter().cloned());
+            }
+            // A batch that deletes is taken anyway. The two guards of the mark come last, behind those with owners.
+            if !batch.writes.iter().any(|write| matches!(write, Write::Delete(_))) {
+                batch.frees_room();
             }
             match self.commit_once(batch).await {
                 Ok(Verdict::Committed(_)) => return Ok(which),

@@ -100,6 +100,7 @@ impl OrphanJudge {
         let mut batch = Batch::default();
         batch.guard(Guard::Revision(key.clone(), found.revision)).put(key, found.value);
         batch.write(Write::PutStamped(garbage::prefix(home), suffix, record.encode()));
+        batch.frees_room();
         Ok(match engine.commit_once(batch).await? {
             Verdict::Committed(_) => Orphan::Filed,
             // A repair was faster, or the collector: the next pass sees it.

@@ -151,7 +151,10 @@ impl RuleJudge<'_> {
     }
 
     async fn commit(&self, ledger: Ledger, label: &'static str) -> Result<ActionOutcome, Failure> {
-        let is_committed = self.engine.commit_once(ledger.finish()).await?.is_committed();
+        let mut batch = ledger.finish();
+        // Also an expiry that adds a delete marker: each version gets one at most.
+        batch.frees_room();
+        let is_committed = self.engine.commit_once(batch).await?.is_committed();
         Ok(if is_committed { ActionOutcome::Done(label) } else { ActionOutcome::Conflict })
     }
 

@@ -18,6 +18,8 @@ use crate::metadata::ledger::Ledger;
 
 /// The memory of one [`SettingCache`].
 const CACHED_MAX_BYTES: usize = 8 << 20;
+/// A full store takes lifecycle rules up to this size, so that tenants' rules cannot use up its reserve.
+const RULES_IN_FULL_STORE_MAX_BYTES: usize = 16 << 10;
 
 /// A bucket at one revision.
 #[derive(Clone, Copy, Debug)]
@@ -137,7 +139,10 @@ impl Engine {
             let (mut record, mut ledger) = self.begin_bucket_change(home, found)?;
             change(&mut record.flags)?;
             ledger.put(bucket::key(home), record.encode());
-            Ok(committer.commit(ledger.finish()).await?.is_committed().then_some(()))
+            let mut batch = ledger.finish();
+            // Flags take no room, and one of them suspends versioning.
+            batch.frees_room();
+            Ok(committer.commit(batch).await?.is_committed().then_some(()))
         })
         .await
     }
@@ -170,10 +175,15 @@ impl Engine {
             let [found, old] = self.look([bucket::key(home), key.clone()]).await?;
             let (mut record, mut ledger) = self.begin_bucket_change(home, found)?;
             let existed = old.is_some() || record.flags.settings.contains(T::SETTING);
+            let old_bytes = old.as_ref().map_or(0, |old| old.value.len());
             let old = old.map(|old| T::decode(&old.value)).transpose().map_err(Failure::from);
             let new = change(old)?.map(|new| new.encode());
             record.flags.settings.set(T::SETTING, new.is_some());
             T::on_change(&mut ledger, home, new.is_some());
+            let frees_room = new.as_ref().is_none_or(|new| {
+                T::SETTING == BucketSetting::Lifecycle
+                    && new.len() <= old_bytes.max(RULES_IN_FULL_STORE_MAX_BYTES)
+            });
             match new {
                 Some(new) => {
                     self.require_format_2(T::NAME).await?;
@@ -183,7 +193,11 @@ impl Engine {
                 None => return Ok(Some(())),
             }
             ledger.put(bucket::key(home), record.encode());
-            Ok(committer.commit(ledger.finish()).await?.is_committed().then_some(()))
+            let mut batch = ledger.finish();
+            if frees_room {
+                batch.frees_room();
+            }
+            Ok(committer.commit(batch).await?.is_committed().then_some(()))
         })
         .await
     }

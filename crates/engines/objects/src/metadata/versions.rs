@@ -369,7 +369,12 @@ impl Engine {
             ledger.announce_object(place, kind, &found.object);
             ledger.update(place, &found.object, found.revision, found.is_head);
             ledger.use_reserve();
-            Ok(committer.commit(ledger.finish()).await?.is_committed().then_some(found))
+            let mut batch = ledger.finish();
+            // A version cannot be deleted before its lock is lifted, and a lock has a fixed size.
+            if matches!(kind, ChangeKind::Held | ChangeKind::Retained) {
+                batch.frees_room();
+            }
+            Ok(committer.commit(batch).await?.is_committed().then_some(found))
         })
         .await
     }

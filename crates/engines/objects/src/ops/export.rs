@@ -280,7 +280,6 @@ impl Engine {
             let Some((state, Some(mut stored))) = unless_gone(found)? else { return Ok(Some(())) };
             let mut ledger = Ledger::new(self.now());
             ledger.bucket_unchanged(&state.bucket);
-            ledger.use_reserve();
             let facts = match &mut stored.version {
                 Version::Object(object) => &mut object.replication,
                 Version::Marker(marker) => &mut marker.replication,
@@ -295,7 +294,10 @@ impl Engine {
                     if has_failed { ChangeKind::ReplicationFailed } else { ChangeKind::Replicated };
                 ledger.announce_object(place, kind, object);
             }
-            Ok(committer.commit(ledger.finish()).await?.is_committed().then_some(()))
+            let mut batch = ledger.finish();
+            // A link that cannot note its deliveries keeps its feed from shrinking, and versions from expiring.
+            batch.frees_room();
+            Ok(committer.commit(batch).await?.is_committed().then_some(()))
         })
         .await
     }

@@ -147,10 +147,10 @@ impl Engine {
     /// Takes as many blobs as fit one batch, and at least one.
     fn fill_batch<'a>(&self, left: &mut Vec<NewCopies<'a>>) -> (Batch, Vec<BatchPart<'a>>) {
         let ops = |batch: &Batch| batch.guards.len() + batch.writes.len();
-        let mut ledger = Ledger::new(self.now());
+        let mut batch = Batch::default();
         // A new drive relieves the full ones only if shards can move.
-        ledger.use_reserve();
-        let (mut batch, mut parts) = (ledger.finish(), Vec::new());
+        batch.frees_room();
+        let mut parts = Vec::new();
         while let Some(copies) = left.pop() {
             let (own, location, whole) =
                 self.changes_for(copies.job, &copies.tasks, copies.made.copies());

@@ -75,6 +75,8 @@ struct FeedChange<'a> {
     bucket: Bucket,
     ledger: Ledger,
     feed: FeedEdit<'a>,
+    /// Set when fewer rules are in force afterwards.
+    frees_room: bool,
 }
 
 impl FeedChange<'_> {
@@ -94,6 +96,9 @@ impl FeedChange<'_> {
         self.ledger.put(bucket::key(self.home), self.bucket.encode());
         let mut batch = self.ledger.finish();
         self.feed.finish(&mut batch)?;
+        if self.frees_room {
+            batch.frees_room();
+        }
         Ok(committer.commit(batch).await?.is_committed().then_some(()))
     }
 }
@@ -119,7 +124,7 @@ impl Engine {
         let feed =
             FeedEdit::open(&*self.inner.kv, feed_of(home), bucket.name.as_str(), bucket.owner)
                 .await?;
-        Ok(FeedChange { home, read, bucket, ledger, feed })
+        Ok(FeedChange { home, read, bucket, ledger, feed, frees_room: false })
     }
 
     /// The rules for a bucket's events.
@@ -157,6 +162,9 @@ impl Engine {
         let committer = Committer::new(self, bucket::key(home));
         kv::transact(&self.inner.runtime, || async {
             let mut change = self.begin_feed_change(home, "a rule for events").await?;
+            let (_, former) = self.read_setting::<NotificationRules>(home).await?;
+            let former = former.map_or(0, |former| former.rules.len());
+            change.frees_room = value.is_none() || rules.rules.len() < former;
             change.set(value);
             change.feed.subscribe(EVENT_CONSUMERS, consumers.clone()).await?;
             change.commit(&committer).await
@@ -236,6 +244,11 @@ impl Engine {
         let sends_removals = rules.rules.iter().any(|rule| rule.deletes == Some(true));
         let newest = if sends_removals { self.inner.kv.revision().await? } else { bucket.revision };
         let to_fill = rules.inherit(former, bucket.revision.0 + 1, newest.0 + 1);
+        let enabled = |all: &ReplicationRules| all.rules.iter().filter(|it| it.is_enabled).count();
+        let count = rules.rules.len();
+        let former_count = former.rules.len();
+        change.frees_room =
+            count < former_count || (count == former_count && enabled(&rules) < enabled(former));
         change.set(Some(&rules).filter(|it| !it.rules.is_empty()));
         let consumers =
             rules.by_destination().into_iter().map(|(name, it)| (name, subscription(&it, true)));
@@ -348,7 +361,7 @@ impl Engine {
                 .unchanged(bucket::key(home), Some(found.revision))
                 .put(bucket::key(home), record.encode());
         }
-        batch.use_reserve();
+        batch.frees_room();
         self.commit_once(batch).await.map(drop)
     }
 }

@@ -254,8 +254,12 @@ impl Engine {
                 return Ok(Some(()));
             }
             self.require_format_2(FEATURE).await?;
+            let had_policy = stored.access.as_ref().is_some_and(|it| it.policy.is_some());
             let mut batch = Batch::default();
             stored.replace(&mut batch, &bucket.name, &access)?;
+            if had_policy && access.policy.is_none() {
+                batch.frees_room();
+            }
             Ok(committer.commit(batch).await?.is_committed().then_some(()))
         })
         .await

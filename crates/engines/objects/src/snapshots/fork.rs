@@ -216,7 +216,10 @@ impl Engine {
             }
             None => ledger.delete(snapshot::work_key(work.bucket)),
         }
-        Ok(self.commit_once(ledger.finish()).await?.is_committed())
+        let mut batch = ledger.finish();
+        // Until a fork has ended, neither it nor its snapshot can be deleted.
+        batch.frees_room();
+        Ok(self.commit_once(batch).await?.is_committed())
     }
 }
 

@@ -47,6 +47,8 @@ struct ListChange {
     bucket: Bucket,
     list: SnapshotList,
     ledger: Ledger,
+    /// Set once a snapshot was removed from `list`.
+    frees_room: bool,
 }
 
 impl ListChange {
@@ -80,6 +82,7 @@ impl ListChange {
         let id = self.home.bucket();
         let work = SnapshotWork { deleted_snapshot, ..SnapshotWork::new(id, None) };
         self.ledger.put(snapshot::work_key(id), work.encode());
+        self.frees_room = true;
     }
 
     fn finish(mut self) -> Ledger {
@@ -187,7 +190,12 @@ impl Engine {
         kv::transact(&self.inner.runtime, || async {
             let mut change = self.begin_list_change(home).await?;
             let result = apply(&mut change)?;
-            Ok(committer.commit(change.finish().finish()).await?.is_committed().then_some(result))
+            let frees_room = change.frees_room;
+            let mut batch = change.finish().finish();
+            if frees_room {
+                batch.frees_room();
+            }
+            Ok(committer.commit(batch).await?.is_committed().then_some(result))
         })
         .await
     }
@@ -197,6 +205,6 @@ impl Engine {
         let [found, list] = self.look(keys).await?;
         let (bucket, ledger) = self.begin_bucket_change(home, found)?;
         let list = list.map(|list| SnapshotList::decode(&list.value)).transpose()?;
-        Ok(ListChange { home, bucket, list: list.unwrap_or_default(), ledger })
+        Ok(ListChange { home, bucket, list: list.unwrap_or_default(), ledger, frees_room: false })
     }
 }

@@ -105,6 +105,7 @@ impl Engine {
         let (entry, revision) = found.ok_or(Failure::NoSuchBucket)?;
         let entry = BucketEntry { has_quota: record.flags.quota != Quota::default(), ..entry };
         directory::rewrite(&mut batch, &listed.0, &entry, revision)?;
+        batch.frees_room();
         Ok((self.commit_once(batch).await?.is_committed() && is_last).then_some(()))
     }
 

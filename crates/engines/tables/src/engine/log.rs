@@ -156,7 +156,14 @@ impl Engine {
                 old.map_or((now, None), |old| (old.earliest(now), old.gap_at_ms));
             log.window = days.map(|days| RecoveryWindow { since_ms, days, gap_at_ms });
         };
-        let (handle, _) = self.join_log(proof.resource(), user, &change).await?;
+        let user = |table: &TableHandle, described: &Description| {
+            let mut batch = user(table, described)?;
+            if days.is_none() {
+                batch.frees_room();
+            }
+            Ok::<_, E>(batch)
+        };
+        let (handle, _) = self.join_log(proof.resource(), &user, &change).await?;
         Ok(self.table_of(&handle).await?.0.settings.log.as_ref().and_then(|log| log.window))
     }
 

@@ -455,6 +455,9 @@ impl Inner {
             let mut batch = Batch::default();
             known.guard(&mut batch);
             batch.put(known.key.clone(), table.encode()?);
+            if stream.is_none() && matches!(work, Some((_, Work::Drop))) {
+                batch.frees_room();
+            }
             for (index, work) in work.into_iter().chain(stream) {
                 batch.put(
                     job::key(table.id, index).map_err(Failure::from)?,

@@ -2,7 +2,8 @@
 //! system is full, batches that do not make the store smaller are refused, so that deletes always find room.
 //!
 //! Some batches grow the store a little and still must pass, because they lead out of a full store or revoke access.
-//! Tenants can send those without limit, so they get only the first half of the reserve.
+//! Tenants can send those without limit, so they get only the first half of the reserve. The second half is for batches
+//! whose growth is bounded: those of operators, and those that carry the mark of [`Batch::frees_room`].
 
 use std::collections::BTreeSet;
 
@@ -39,7 +40,8 @@ const WARNING_SHARE: u64 = 50;
 pub enum Headroom {
     /// No batch is taken; sessions still end.
     None,
-    /// A batch must shrink the store, or only replace control records and add those of operators.
+    /// A batch must shrink the store, carry the mark of [`Batch::frees_room`], or only replace control records and add
+    /// those of operators.
     Scarce,
     /// A batch may also add any control record, or carry the mark of [`Batch::use_reserve`].
     Low,
@@ -79,7 +81,10 @@ impl Headroom {
             Self::Scarce => {
                 let is_bounded =
                     |key: &Key, kind| OPERATOR_KINDS.contains(&kind) || replaces(batch, key);
-                shrinks(batch) || lease::is_renewal(batch) || writes_control(batch, is_bounded)
+                shrinks(batch)
+                    || batch.is_freeing_room()
+                    || lease::is_renewal(batch)
+                    || writes_control(batch, is_bounded)
             }
             Self::None => false,
         };
@@ -235,6 +240,7 @@ mod tests {
             (put("/layout", Some(1)), Headroom::Scarce),
             (put("/leases/upkeep/beat", None), Headroom::Scarce),
             (put("/access-keys/OLD", Some(1)), Headroom::Scarce),
+            (put("/tombstone", None).frees_room().clone(), Headroom::Scarce),
             (put("/access-keys/NEW", None), Headroom::Low),
             (put("/marker", None).use_reserve().clone(), Headroom::Low),
             (put("/object", Some(1)).put(key("/layout"), "{}").clone(), Headroom::Enough),

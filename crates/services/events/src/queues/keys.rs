@@ -123,10 +123,10 @@ impl EventQueue {
         batch.write(Write::Add(self.count_key(), -1));
     }
 
-    /// A batch that commits only while the queue exists, and that a nearly full store takes.
+    /// A batch that commits only while the queue exists, and that a full store takes: readers add no message.
     pub(super) fn batch_for_readers(&self) -> Batch {
         let mut batch = Batch::default();
-        batch.guard(Guard::Exists(self.count_key())).use_reserve();
+        batch.guard(Guard::Exists(self.count_key())).frees_room();
         batch
     }
 

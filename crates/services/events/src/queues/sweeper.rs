@@ -13,7 +13,7 @@ use crate::handle::Events;
 
 const INTERVAL: Duration = Duration::from_secs(30);
 /// Each takes four operations.
-const MESSAGES_PER_BATCH: usize = (limits::SMALL_BATCH_MAX_OPS - 2) / 4;
+const MESSAGES_PER_BATCH: usize = (limits::SMALL_BATCH_MAX_OPS - 3) / 4;
 const RECORDS_PER_BATCH: usize = 1024;
 
 /// Sweeps all queues.

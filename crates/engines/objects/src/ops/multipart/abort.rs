@@ -101,8 +101,9 @@ impl Engine {
         if let Some(upload) = upload.filter(|it| it.is_counted && !it.is_closed) {
             ledger.guard(Guard::Revision(record.clone(), read.revision));
             ledger.put(record, Upload { is_closed: true, ..upload }.encode());
-            ledger.use_reserve();
-            self.commit_once(ledger.finish()).await?;
+            let mut batch = ledger.finish();
+            batch.frees_room();
+            self.commit_once(batch).await?;
         }
         Ok(())
     }
