@@ -79,8 +79,8 @@ pub struct Control {
     pub membership: Option<Membership>,
     /// The background workers of this process.
     pub workers: Arc<Workers>,
-    /// `None` on a machine without scheduled backups.
-    pub backups: Option<Arc<ScheduleState>>,
+    /// This machine's schedules of backups, the local one first.
+    pub backups: Vec<Arc<ScheduleState>>,
     /// The clients' requests to this process in the last minutes.
     pub traffic: TrafficHistory,
 }

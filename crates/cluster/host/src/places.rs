@@ -5,6 +5,9 @@ use std::path::PathBuf;
 /// Name of the metadata directory inside a drive's directory.
 pub const META_INSIDE: &str = "meta";
 
+/// Name of the directory with the default backups, in the metadata directory of a drive.
+pub const BACKUPS: &str = "backups";
+
 /// Name of the single store's directory, in the metadata directory.
 pub const SINGLE: &str = "kv";
 

@@ -163,8 +163,8 @@ impl Sealer {
         hex::encode(&self.control.seal(&*self.entropy, at.as_bytes(), secret))
     }
 
-    /// The key that seals session tokens.
-    pub(crate) fn control_key(&self) -> &Part {
+    /// The key that seals session tokens and wraps the keys of encrypted backups.
+    pub fn control_key(&self) -> &Part {
         &self.control
     }
 

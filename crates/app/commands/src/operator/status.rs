@@ -107,8 +107,12 @@ fn metadata(metadata: &MetadataHealth) -> String {
 
 fn backups(backups: &BackupHealth) -> String {
     let age = backups.last_age_s.map(|age| format!("{} ago", TimeSpan::from_secs(age)));
-    let age = age.unwrap_or_else(|| {
-        "none on record (see `undercroft meta backup` and --backup-dir)".to_owned()
+    let age = age.unwrap_or_else(|| match backups.next_in_s {
+        Some(0) => "none on record; one is due now".to_owned(),
+        Some(next_in_s) => {
+            format!("none on record; one is due in {}", TimeSpan::from_secs(next_in_s))
+        }
+        None => "none on record (see `undercroft meta backup` and --backup-dir)".to_owned(),
     });
     let holds = match (backups.holds, &backups.oldest_hold) {
         (_, None) => return age,

@@ -139,7 +139,7 @@ pub(crate) struct ServerConfig {
     /// The sizes and pauses of events and replication.
     pub(crate) feed_tuning: feed::FeedTuning,
     /// See [`ServerArgs::backups`].
-    pub(crate) backups: Option<control::backups::BackupSchedule>,
+    pub(crate) backups: crate::backups::BackupPlan,
     /// See [`ServerArgs::scrub_pass`].
     pub(crate) scrub_pass: Duration,
     /// See [`ServerArgs::repair_after`].
@@ -260,6 +260,8 @@ impl ServerConfig {
         let (url, keyring) = (url.transpose()?, keyring_at(&mode, &meta));
         let limits = MachineLimits::read(&RealDisk);
         let memory = MemoryBudget::new(server.memory.map(|size| size.0), &limits)?;
+        let backups = server.backups.plan(&server.keep_free.options())?;
+        let serves_drives = matches!(&mode, Mode::Serve { data, .. } if !data.is_empty());
         Ok(Self {
             mode,
             purpose: Purpose::Serve,
@@ -310,7 +312,7 @@ impl ServerConfig {
             usage_hour: server.usage_hour,
             feed_limit: server.feed_limit,
             feed_tuning: feed_tuning(server.small_feeds, server.compare_replicas),
-            backups: server.backups.schedule()?,
+            backups: if serves_drives { backups } else { backups.without_default() },
             scrub_pass: server.scrub_pass,
             repair_after: server.repair_after,
             keep_free: server.keep_free,

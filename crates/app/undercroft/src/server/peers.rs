@@ -95,6 +95,7 @@ pub(super) async fn take_part(
         StatusServer::new(workers.clone(), duty.clone(), engine.clone(), files, known, mover);
     let machine = ServerProbe::new(followed.as_ref().map(|own| own.id), &offers.source);
     let usage = usage_handle(config, start, engine, writer.clone(), machine);
+    let schedules = config.backups.schedules(&cluster.record).into_iter();
     let mut control = Control {
         quotas: TenantQuotas::new(kv.clone(), runtime.clone(), writer.clone(), usage.clone()),
         usage,
@@ -121,7 +122,7 @@ pub(super) async fn take_part(
         store,
         membership: None,
         workers,
-        backups: config.backups.clone().map(|it| ScheduleState::new(it, runtime.clock.monotonic())),
+        backups: schedules.map(|it| ScheduleState::new(it, runtime.clock.monotonic())).collect(),
         traffic: TrafficHistory::new(runtime.clock.clone()),
     };
     let Some(followed) = followed else { return Ok((control, None)) };

@@ -1,73 +1,63 @@
-//! The directory of scheduled backups. It may hang, so each call runs on a thread that the server can abandon.
+//! The directory of `--backup-dir`. It may hang, so each call runs on a thread that the server can abandon.
 //!
-//! The names are the schedule's only state. A name has the id of the backup's hold, and a number that orders the files
-//! whatever the clock said. A file that is being written or deleted ends in `.part`, so a crash leaves no hold without
-//! a file that names it.
+//! A file that is being written or deleted ends in `.part`, so a crash leaves no hold without a file that names it.
 
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::Context as _;
 use bytes::Bytes;
-use host::cluster::on_thread;
-use kv::transfer::{BackupFile, PART_SUFFIX, Sink, Summary, read_header};
+use kv::transfer::{BackupFile, PART_SUFFIX, Sink, read_header};
 use runtime::Clock;
-use runtime::disk::{Disk, Lock};
+use runtime::disk::Lock;
 use types::UnixMillis;
 
-/// A write that takes longer ends the backup, whose snapshot keeps the metadata store from freeing space.
-const WRITE_LIMIT: Duration = Duration::from_secs(120);
-const SUFFIX: &str = ".backup";
+use super::name::{BackupForm, BackupName};
+use super::schedule::{BackupFolder, BackupOrder, Written};
+use super::state::KnownBackup;
+use super::writer::{BackupWriter, WRITE_LIMIT, detached};
 
 /// One cluster's backups in a directory. Machines that share the directory take turns through its lock.
 pub(super) struct BackupDirectory {
-    disk: Arc<dyn Disk>,
+    writer: BackupWriter,
     path: PathBuf,
-    prefix: String,
-    /// The whole backups, the oldest first.
-    pub(super) whole: Vec<ScheduledFile>,
+    whole: Vec<BackupName>,
     /// The backups whose writing or deletion was interrupted.
-    pub(super) partial: Vec<ScheduledFile>,
+    partial: Vec<BackupName>,
     lock: Box<dyn Lock>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct ScheduledFile {
-    pub(super) number: u32,
-    pub(super) hold: u64,
-    /// Its path when it is whole.
-    pub(super) path: PathBuf,
+/// A backup that is being written.
+struct DetachedFile {
+    /// `None` after a failed write.
+    file: Option<BackupFile>,
+    clock: Arc<dyn Clock>,
 }
 
 impl BackupDirectory {
     /// Creates, locks and lists the directory; `None` while another machine has the lock.
-    pub(super) async fn open(
-        disk: Arc<dyn Disk>,
-        path: PathBuf,
-        cluster: &str,
-    ) -> io::Result<Option<Self>> {
-        let prefix = format!("undercroft-{cluster}-");
+    pub(super) async fn open(writer: BackupWriter, path: PathBuf) -> io::Result<Option<Self>> {
         detached(move || {
+            let BackupWriter { disk, cluster, .. } = &writer;
             disk.create_dir_all(&path)?;
-            let lock = match disk.lock(&path.join(format!(".{prefix}lock"))) {
+            let lock = match disk.lock(&path.join(format!(".undercroft-{cluster}-lock"))) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(None),
                 lock => lock?,
             };
-            let entries = disk.list(&path)?;
-            let mut this =
-                Self { disk, path, prefix, whole: Vec::new(), partial: Vec::new(), lock };
-            for entry in entries.iter().filter(|entry| !entry.is_dir) {
+            let own = |name: &str| BackupName::parse_own(name, cluster, BackupForm::Plain);
+            let mut whole = Vec::new();
+            let mut partial = Vec::new();
+            for entry in disk.list(&path)?.iter().filter(|entry| !entry.is_dir) {
                 match entry.name.strip_suffix(PART_SUFFIX) {
-                    Some(name) => this.partial.extend(this.parse(name)),
-                    None => this.whole.extend(this.parse(&entry.name)),
+                    Some(name) => partial.extend(own(name)),
+                    None => whole.extend(own(&entry.name)),
                 }
             }
-            this.whole.sort();
+            whole.sort();
             // The part next to a whole file is another program's copy in progress.
-            this.partial.retain(|file| !this.whole.contains(file));
-            Ok(Some(this))
+            partial.retain(|name| !whole.contains(name));
+            Ok(Some(Self { writer, path, whole, partial, lock }))
         })
         .await?
     }
@@ -77,80 +67,96 @@ impl BackupDirectory {
         detached(move || drop(self.lock)).await
     }
 
-    fn parse(&self, name: &str) -> Option<ScheduledFile> {
-        let fields: Vec<_> =
-            name.strip_prefix(&self.prefix)?.strip_suffix(SUFFIX)?.split('-').collect();
-        let [number, _date, hold] = fields[..] else { return None };
-        let hold = u64::from_str_radix(hold, 16).ok().filter(|_| hold.len() == 16)?;
-        Some(ScheduledFile { number: number.parse().ok()?, hold, path: self.path.join(name) })
+    fn file(&self, name: &BackupName) -> PathBuf {
+        self.path.join(name.as_str())
     }
 
-    /// Names a new backup. The date is for people only.
-    pub(super) fn name(
-        &self,
-        number: u32,
-        now: UnixMillis,
-        hold: u64,
-    ) -> anyhow::Result<ScheduledFile> {
-        let date = now.to_iso8601_basic().context("the clock is past the year 9999")?;
-        let name = format!("{}{number:06}-{date}-{hold:016x}{SUFFIX}", self.prefix);
-        Ok(ScheduledFile { number, hold, path: self.path.join(name) })
+    fn part(&self, name: &BackupName) -> PathBuf {
+        self.path.join(format!("{name}{PART_SUFFIX}"))
     }
 
-    /// The time in a backup's header; `None` if that is unreadable.
-    pub(super) async fn made_at(&self, file: &ScheduledFile) -> Option<UnixMillis> {
-        let (disk, path) = (self.disk.clone(), file.path.clone());
-        Some(detached(move || read_header(&*disk, &path)).await.ok()?.ok()?.made_at)
-    }
-
-    pub(super) async fn create(
-        &self,
-        file: &ScheduledFile,
-        clock: Arc<dyn Clock>,
-    ) -> anyhow::Result<DetachedFile> {
-        let (disk, path) = (self.disk.clone(), file.path.clone());
+    async fn write_file(&self, name: &BackupName, now: UnixMillis) -> anyhow::Result<()> {
+        let disk = self.writer.disk.clone();
+        let path = self.file(name);
         let dir = self.path.clone();
         let create = move || {
             let file = BackupFile::create(disk.clone(), &path)?;
             disk.sync_dir(&dir).context("cannot sync the directory").map(|()| file)
         };
-        Ok(DetachedFile { file: Some(detached(create).await??), clock })
+        let clock = self.writer.runtime.clock.clone();
+        let mut sink = DetachedFile { file: Some(detached(create).await??), clock };
+        self.writer.put_hold(name, &self.location(name), None).await?;
+        let sent = self.writer.send_plain(now, &mut sink).await?;
+        let file = sink.file.context("a write has failed")?;
+        detached(move || file.finish(Some(&sent))).await??;
+        Ok(())
     }
 
-    pub(super) async fn is_surely_absent(&self, file: &ScheduledFile) -> bool {
-        let (disk, path) = (self.disk.clone(), file.path.clone());
+    async fn is_surely_absent(&self, name: &BackupName) -> bool {
+        let disk = self.writer.disk.clone();
+        let path = self.file(name);
         matches!(detached(move || disk.exists(&path)).await, Ok(Ok(false)))
     }
 
-    /// Makes a whole backup a partial one, durably.
-    pub(super) async fn retire(&self, file: &ScheduledFile) -> anyhow::Result<()> {
-        let (disk, dir, from, to) =
-            (self.disk.clone(), self.path.clone(), file.path.clone(), part_of(file));
-        let renamed = detached(move || disk.rename(&from, &to).and_then(|()| disk.sync_dir(&dir)));
-        renamed.await?.with_context(|| format!("cannot delete {}", file.path.display()))
-    }
-
-    /// Deletes a partial backup.
-    pub(super) async fn remove(&self, file: &ScheduledFile) -> anyhow::Result<()> {
-        let (disk, part) = (self.disk.clone(), part_of(file));
+    /// Deletes a partial backup with its hold.
+    async fn discard(&self, name: &BackupName) -> anyhow::Result<()> {
+        self.writer.release_hold(name).await?;
+        let disk = self.writer.disk.clone();
+        let part = self.part(name);
         let removed = detached(move || disk.remove(&part)).await?;
-        removed.with_context(|| format!("cannot delete {}", part_of(file).display()))
+        removed.with_context(|| format!("cannot delete {}", self.part(name).display()))
     }
 }
 
-/// A backup that is being written.
-pub(super) struct DetachedFile {
-    /// `None` after a failed write.
-    file: Option<BackupFile>,
-    clock: Arc<dyn Clock>,
-}
+#[async_trait::async_trait]
+impl BackupFolder for BackupDirectory {
+    fn backups(&self) -> &[BackupName] {
+        &self.whole
+    }
 
-impl DetachedFile {
-    /// Syncs the file, compares it with what was `sent`, and gives it its name.
-    pub(super) async fn finish(self, sent: Summary) -> anyhow::Result<()> {
-        let file = self.file.context("a write has failed")?;
-        detached(move || file.finish(Some(&sent))).await??;
-        Ok(())
+    fn location(&self, name: &BackupName) -> String {
+        self.file(name).display().to_string()
+    }
+
+    async fn made_at(&self, name: &BackupName) -> Option<UnixMillis> {
+        let disk = self.writer.disk.clone();
+        let path = self.file(name);
+        Some(detached(move || read_header(&*disk, &path)).await.ok()?.ok()?.made_at)
+    }
+
+    async fn remove_leftovers(&self) -> anyhow::Result<()> {
+        if self.partial.is_empty() || !self.writer.is_reconciled().await? {
+            return Ok(());
+        }
+        let mut cleaned = Ok(());
+        for name in &self.partial {
+            cleaned = cleaned.and(self.discard(name).await);
+        }
+        cleaned
+    }
+
+    async fn write(&self, order: BackupOrder) -> anyhow::Result<Written> {
+        let name = self.writer.held_name(order.number, order.now, BackupForm::Plain)?;
+        if let Err(error) = self.write_file(&name, order.now).await {
+            // After a failed sync the file may be whole. A hold that stays here ends with its term.
+            if self.is_surely_absent(&name).await {
+                let _ = self.writer.release_hold(&name).await;
+            }
+            return Err(error);
+        }
+        let location = self.location(&name);
+        Ok(Written::Backup(KnownBackup { name, location, made_at: order.now }))
+    }
+
+    /// First makes the backup a partial one, durably.
+    async fn delete(&self, name: &BackupName) -> anyhow::Result<()> {
+        let disk = self.writer.disk.clone();
+        let dir = self.path.clone();
+        let from = self.file(name);
+        let to = self.part(name);
+        let renamed = detached(move || disk.rename(&from, &to).and_then(|()| disk.sync_dir(&dir)));
+        renamed.await?.with_context(|| format!("cannot delete {}", self.location(name)))?;
+        self.discard(name).await
     }
 }
 
@@ -163,14 +169,4 @@ impl Sink for DetachedFile {
         self.file = Some(written.ok_or(io::ErrorKind::TimedOut)???);
         Ok(())
     }
-}
-
-fn part_of(file: &ScheduledFile) -> PathBuf {
-    let mut part = file.path.clone().into_os_string();
-    part.push(PART_SUFFIX);
-    part.into()
-}
-
-async fn detached<T: Send + 'static>(call: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
-    on_thread("backup", call).await.map_err(|_| io::Error::other("the system gives no threads"))
 }

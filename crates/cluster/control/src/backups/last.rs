@@ -1,7 +1,5 @@
 //! `/last-backup`: the record from which every machine knows the age of the last backup. It needs format 3.
 
-use std::path::Path;
-
 use kv::control::{self, FORMAT_VERSION, LAST_BACKUP};
 use kv::{Batch, Kv, KvError};
 use serde::{Deserialize, Serialize};
@@ -27,24 +25,42 @@ pub(super) async fn read(kv: &dyn Kv) -> Result<Option<(LastBackup, Revision)>, 
     control::read(kv, &LAST_BACKUP.key(&[])?).await
 }
 
-/// The batch that records a backup; `None` before format 3. A manual one keeps a promise that is not overdue.
+/// What a backup does to the promise on record.
+pub(crate) enum Promise {
+    /// A schedule that the operator has set makes its own.
+    Made(NextBackup),
+    /// A manual backup ends an overdue one, because the operator has taken over.
+    EndedIfOverdue,
+    /// A default backup must not hide that a schedule has stopped.
+    Unchanged,
+}
+
+/// The batch that records the backup at the path or URL `file`; `None` before format 3.
 pub(crate) async fn recording(
     kv: &dyn Kv,
-    file: &Path,
+    file: String,
     made_at: UnixMillis,
-    mut next: Option<NextBackup>,
+    promise: Promise,
 ) -> Result<Option<Batch>, KvError> {
     if !tenancy::formats::is_format_3(kv).await? {
         return Ok(None);
     }
-    if next.is_none() {
-        let former = read(kv).await?.and_then(|(last, _)| last.next);
-        next = former.filter(|next| next.overdue_at_ms > made_at);
-    }
-    let file = file.display().to_string();
-    let record = LastBackup { v: FORMAT_VERSION, made_at_ms: made_at, file, next };
     let mut batch = Batch::default();
-    // No guard: of two backups that end together, either may count as the last.
+    let next = match promise {
+        Promise::Made(next) => Some(next),
+        Promise::EndedIfOverdue => {
+            let former = read(kv).await?.and_then(|(last, _)| last.next);
+            former.filter(|next| next.overdue_at_ms > made_at)
+        }
+        Promise::Unchanged => {
+            let former = read(kv).await?;
+            // Without the guard, this could put back the promise that a schedule has just renewed.
+            batch.unchanged(LAST_BACKUP.key(&[])?, former.as_ref().map(|(_, revision)| *revision));
+            former.and_then(|(last, _)| last.next)
+        }
+    };
+    let record = LastBackup { v: FORMAT_VERSION, made_at_ms: made_at, file, next };
+    // Of two backups that end together, either may count as the last.
     batch.put(LAST_BACKUP.key(&[])?, control::encode(&record)?);
     Ok(Some(batch))
 }

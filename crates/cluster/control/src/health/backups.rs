@@ -12,8 +12,11 @@ use super::report::{DriveReport, Report};
 pub struct BackupHealth {
     /// Seconds since the last backup, manual or scheduled; `null` if none is on record.
     pub last_age_s: Option<u64>,
-    /// Its file, on the machine that wrote it.
+    /// Its URL, or its file on the machine that wrote it.
     pub last_file: Option<String>,
+    /// Seconds until this machine's next scheduled backup; `null` if it has no schedule.
+    #[serde(default)]
+    pub next_in_s: Option<u64>,
     /// The holds that keep deleted data for backups.
     pub holds: u64,
     /// The id of the hold that keeps the most.

@@ -5,13 +5,14 @@ use std::path::PathBuf;
 use host::cluster::AtRest;
 use host::records::commit_alone;
 use kv::transfer::{Summary, backup_file};
+use kv::{Batch, Kv, KvError};
 use runtime::Runtime;
 use serde::{Deserialize, Serialize};
 use types::{Revision, UnixMillis};
 
 use super::error::{MetadataError, Outcome as _};
 use super::{holds, record_progress, with_stopped};
-use crate::backups::last;
+use crate::backups::last::{self, Promise};
 use crate::handles::Control;
 use crate::operation::{Operation, Progress};
 use crate::place::StorePlace;
@@ -112,7 +113,7 @@ impl Operation for Backup {
         }
         let written = written.or_outcome(NO_BACKUP)?;
         let recorded = async {
-            if let Some(batch) = last::recording(&*control.kv, &self.file, now, None).await? {
+            if let Some(batch) = self.recording(&*control.kv, now).await? {
                 kv::commit_known(&*control.kv, (control.writer)(), batch).await?;
             }
             Ok(())
@@ -153,13 +154,17 @@ impl Backup {
         }
         let written = written.or_outcome(NO_BACKUP)?;
         let recorded = async {
-            if let Some(batch) = last::recording(&*kv, &self.file, now, None).await? {
+            if let Some(batch) = self.recording(&*kv, now).await? {
                 commit_alone(kv.clone(), runtime.clone(), batch).await?;
             }
             Ok(())
         };
         recorded.await.unwrap_or_else(warn_unrecorded);
         Ok(self.summary(written, hold))
+    }
+
+    async fn recording(&self, kv: &dyn Kv, now: UnixMillis) -> Result<Option<Batch>, KvError> {
+        last::recording(kv, self.file.display().to_string(), now, Promise::EndedIfOverdue).await
     }
 
     fn reason(&self) -> String {

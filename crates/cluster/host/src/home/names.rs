@@ -4,6 +4,8 @@ use std::path::{Component, Path};
 
 use runtime::disk::Disk;
 
+use crate::places::BACKUPS;
+
 /// Says which store holds the records.
 pub const MARKER: &str = "engine.json";
 /// The node's id and its peers. A machine that has this file is a node.
@@ -51,6 +53,13 @@ pub(super) fn possible_in(disk: &dyn Disk, dir: &Path) -> Vec<String> {
 /// The keyring's file, its copy, and keyrings that were put aside.
 pub(super) fn keyrings_in(disk: &dyn Disk, dir: &Path) -> Vec<String> {
     starting_with(disk, dir, "keyring.")
+}
+
+/// The default backups, whole or partial, by their names in [`BACKUPS`].
+pub(super) fn backups_in(disk: &dyn Disk, dir: &Path) -> Vec<String> {
+    let mut names = starting_with(disk, &dir.join(BACKUPS), "undercroft-");
+    names.retain(|name| name.contains(".backup.enc"));
+    names
 }
 
 fn starting_with(disk: &dyn Disk, dir: &Path, prefix: &str) -> Vec<String> {

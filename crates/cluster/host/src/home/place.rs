@@ -9,6 +9,7 @@ use runtime::disk::{Disk, File};
 use super::HomePaths;
 use super::copy::{FileSet, MachineCopy};
 use super::names::{self, COPY, MARKER, OLD_KEYS_COPY};
+use crate::places::BACKUPS;
 use crate::small_file::{TEXT_MAX_BYTES, read_text, write_mounted};
 
 pub(super) struct CopyPlace<'a> {
@@ -60,7 +61,10 @@ impl CopyPlace<'_> {
         if with_keyring {
             all.extend(names::keyrings_in(self.disk, self.dir));
         }
-        all.iter().try_for_each(|name| self.shred(&self.dir.join(name)))
+        all.iter().try_for_each(|name| self.shred(&self.dir.join(name)))?;
+        // Shredding overwrites the beginning of a backup, which has the only copy of that file's key.
+        let backups = names::backups_in(self.disk, self.dir);
+        backups.iter().try_for_each(|name| self.shred(&self.dir.join(BACKUPS).join(name)))
     }
 
     pub(super) fn is_mounted(&self) -> bool {

@@ -20,6 +20,8 @@ pub(super) async fn show(visit: &Visit) -> Outcome {
         json!({
             "backups": fleet.status.health.backups,
             "schedule": setup.schedule,
+            "schedules": setup.schedules,
+            "next_in_s": setup.schedules.iter().map(|schedule| schedule.next_in_s).min(),
             "is_keyring_saved": setup.is_keyring_saved,
             "holds": holds,
             "this": fleet.machine(fleet.this),

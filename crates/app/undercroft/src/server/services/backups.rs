@@ -6,8 +6,13 @@ use super::Services;
 
 pub(super) fn register(services: &mut Services<'_>) {
     let control = services.control;
-    let worker = BackupWorker::new(control);
-    services.add_check(BackupCheck::new(control, &worker));
-    services.add_worker(worker);
+    let schedules = control.backups.clone();
+    control
+        .keyring
+        .keep_keys_for(move || schedules.iter().filter_map(|it| it.oldest_backup()).min());
+    services.add_check(BackupCheck::new(control));
+    for worker in BackupWorker::all(control) {
+        services.add_worker(worker);
+    }
     services.add_worker(HeldBytesCounter::new(control));
 }

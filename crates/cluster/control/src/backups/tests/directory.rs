@@ -1,69 +1,17 @@
-//! The schedule on a simulated disk and clock.
+//! The schedule of `--backup-dir`.
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
-use kv::lease::BatchIds;
-use kv::memory::Memory;
-use kv::{Kv as _, control};
-use object_records::hold::Hold;
-use runtime::disk::{Call, Disk as _, Fault, SimDisk};
-use runtime::{Clock as _, Runtime, SimClock, Worker as _};
-use types::{BatchId, SessionId, UnixMillis};
+use runtime::disk::Disk as _;
 
 use super::*;
 
 const DIR: &str = "/backups";
-const HOUR: Duration = Duration::from_secs(3600);
-const YEAR_MS: i64 = 365 * 24 * 3600 * 1000;
-
-struct TestStore {
-    kv: Arc<Memory>,
-    writer: BatchIds,
-    clock: Arc<SimClock>,
-    disk: Arc<SimDisk>,
-}
 
 impl TestStore {
-    async fn new() -> Self {
-        let (kv, session, sequence) = (Memory::new(), SessionId::new(1), AtomicU64::new(1));
-        kv.open_session(session, "test", UnixMillis(0)).await.expect("it opens");
-        let next = move || BatchId { session, sequence: sequence.fetch_add(1, Ordering::Relaxed) };
-        Self {
-            kv,
-            writer: Arc::new(next),
-            clock: Arc::default(),
-            disk: Arc::new(SimDisk::new(1 << 30, 1)),
-        }
-    }
-
-    /// A process that keeps two hourly backups.
-    fn start(&self) -> BackupWorker {
-        let schedule = BackupSchedule { dir: DIR.into(), every: HOUR, keep: 2 };
-        BackupWorker {
-            kv: self.kv.clone(),
-            writer: self.writer.clone(),
-            runtime: Runtime { clock: self.clock.clone(), ..Runtime::real() },
-            disk: self.disk.clone(),
-            cluster: "c1".to_owned(),
-            machine: "one".to_owned(),
-            state: Some(ScheduleState::new(schedule, self.clock.monotonic())),
-        }
-    }
-
-    async fn run(&self, worker: &mut BackupWorker, hours: usize) {
-        for _ in 0..hours {
-            self.clock.advance(HOUR);
-            worker.step().await.expect("a round");
-        }
-    }
-
-    async fn holds(&self) -> Vec<Hold> {
-        let holds = control::read_all(&*self.kv, control::HOLD).await.expect("holds");
-        holds.into_iter().map(|(hold, _)| hold).collect()
+    pub(super) fn start(&self) -> BackupWorker {
+        self.start_for(BackupDestination::Directory(DIR.into()))
     }
 
     fn files(&self) -> BTreeSet<String> {
@@ -85,26 +33,16 @@ impl TestStore {
         };
         self.files().iter().map(number).collect()
     }
-
-    fn problem(&self, worker: &BackupWorker) -> Option<String> {
-        worker.state.as_ref()?.problem(self.clock.monotonic())
-    }
-
-    fn fail(&self, call: Option<Call>, after: u64) {
-        self.disk.inject(Fault {
-            call,
-            after,
-            error: std::io::ErrorKind::StorageFull,
-            forever: true,
-        });
-    }
 }
 
 #[tokio::test]
 async fn retention_deletes_the_oldest_with_its_hold_and_no_foreign_file() {
     let store = TestStore::new().await;
-    let foreign =
-        ["a.backup", "undercroft-c1-mine.backup.part", "undercroft-c2-1-x-0000000000000001.backup"];
+    let foreign = [
+        "a.backup",
+        "undercroft-c1-mine.backup.part",
+        "undercroft-c2-1-20260101T000000Z-0000000000000001.backup",
+    ];
     let foreign = foreign.map(|name| Path::new(DIR).join(name));
     store.disk.create_dir_all(Path::new(DIR)).expect("made");
     foreign.iter().for_each(|path| drop(store.disk.create(path).expect("made")));
@@ -212,4 +150,20 @@ async fn a_power_cut_at_any_call_keeps_two_backups_and_leaks_nothing() {
             break;
         }
     }
+}
+
+#[tokio::test]
+async fn a_restored_store_deletes_nothing_until_it_is_reconciled() {
+    let store = TestStore::new().await;
+    store.run(&mut store.start(), 2).await;
+    store.set_collection(Orphans::Off).await;
+    let mut worker = store.start();
+    store.run(&mut worker, 3).await;
+    assert_eq!(store.numbers().await, [1, 2, 3, 4, 5]);
+    store.put(hold::switch_key(), "unreadable").await;
+    store.run(&mut worker, 1).await;
+    assert_eq!(store.numbers().await, [1, 2, 3, 4, 5, 6]);
+    store.set_collection(Orphans::On).await;
+    store.run(&mut worker, 1).await;
+    assert_eq!(store.numbers().await, [6, 7]);
 }

@@ -1,0 +1,62 @@
+//! The source of a backup as an operator types it, and the key for a bucket of backups.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use clap::Args;
+use control::backups::{BackupBucket, BackupSource, BackupUrl, BucketKey};
+use outbound::{OutboundClient, OutboundOptions};
+use runtime::Runtime;
+use runtime::disk::RealDisk;
+
+use crate::operator::remote_keys::RemoteKey;
+
+/// The flags for a backup that lies on an S3 server.
+#[derive(Clone, Debug, Default, Args)]
+pub struct BackupSourceArgs {
+    /// File with the key for a backup on an S3 server, as ID:SECRET. [default: the key of the AWS CLI]
+    #[arg(long, value_name = "FILE", env = "UNDERCROFT_BACKUP_KEY_FILE")]
+    backup_key_file: Option<PathBuf>,
+    /// PEM file with additional CAs for that server.
+    #[arg(long, value_name = "FILE", env = "AWS_CA_BUNDLE", hide_short_help = true)]
+    backup_ca_file: Option<PathBuf>,
+}
+
+impl BackupSourceArgs {
+    /// The source that `text` names: a URL, or else a path. Contacts no server.
+    ///
+    /// # Errors
+    /// When a URL is malformed, or has no key.
+    pub fn source(&self, text: &Path, runtime: &Runtime) -> anyhow::Result<BackupSource> {
+        let Some(url) = text.to_str().filter(|text| text.contains("://")) else {
+            return Ok(BackupSource::Path(crate::places::absolute(text)?));
+        };
+        let url: BackupUrl = url.parse().context("the URL of the backup cannot be used")?;
+        let key = bucket_key(self.backup_key_file.as_deref())?;
+        let ca_file = self.backup_ca_file.clone();
+        let options = OutboundOptions { allowed: Vec::new(), ca_file, uses_proxy: true };
+        let tls = options.tls(&RealDisk).context("--backup-ca-file cannot be used")?;
+        // The guard protects a server from the URLs of tenants. This one is the operator's own, as with `mirror`.
+        let outbound = OutboundClient::unguarded(tls, options.proxies()?, runtime.clock.clone());
+        Ok(BackupSource::Bucket(BackupBucket::new(url, key, outbound, runtime.clock.clone())))
+    }
+}
+
+/// The key in `file`, or else the one that the AWS CLI would use. Blocks.
+///
+/// # Errors
+/// When the file cannot be used, or there is no key.
+pub fn bucket_key(file: Option<&Path>) -> anyhow::Result<BucketKey> {
+    let variable = |name: &str| {
+        let value = std::env::var_os(name)?.to_string_lossy().into_owned();
+        Some(value).filter(|value| !value.is_empty())
+    };
+    let RemoteKey { credentials, region } = match file {
+        Some(file) => RemoteKey::of_file(file)?,
+        None => RemoteKey::of_aws(None, &variable)?.context(
+            "there is no key for the bucket of backups: give --backup-key-file, or set AWS_ACCESS_KEY_ID and \
+             AWS_SECRET_ACCESS_KEY",
+        )?,
+    };
+    Ok(BucketKey { credentials, region })
+}
