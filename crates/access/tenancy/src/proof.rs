@@ -1,6 +1,11 @@
 //! The proof that the gate was asked and said yes.
 
-use crate::action::{Action, OnRevision, PutObject, ReplicateObject, Unconditional};
+use types::ObjectKey;
+
+use crate::action::{
+    AbortMultipartUpload, Action, OnRevision, PutObject, ReplicateDelete, ReplicateObject,
+    ReplicateOwnBucket, Unconditional,
+};
 use crate::gate::PendingDecision;
 use crate::policy::ObjectFacts;
 use crate::{ObjectRef, Principal};
@@ -76,6 +81,28 @@ impl<A: Action> Authorized<A> {
         A: Action<Resource = ObjectRef>,
     {
         (self.resource, self.check)
+    }
+}
+
+/// The server stores the versions that it fetches back from a bucket's target as that target could send them.
+impl Authorized<ReplicateOwnBucket> {
+    /// The proof for a fetched object.
+    pub fn for_replica(&self, key: &ObjectKey) -> Authorized<ReplicateObject> {
+        self.for_object(key)
+    }
+
+    /// The proof for a fetched delete marker.
+    pub fn for_marker(&self, key: &ObjectKey) -> Authorized<ReplicateDelete> {
+        self.for_object(key)
+    }
+
+    /// The proof that ends the upload of an object whose fetch has failed.
+    pub fn for_abort(&self, key: &ObjectKey) -> Authorized<AbortMultipartUpload> {
+        self.for_object(key)
+    }
+
+    fn for_object<A: Action<Resource = ObjectRef>>(&self, key: &ObjectKey) -> Authorized<A> {
+        Authorized::new(None, ObjectRef { bucket: self.resource.clone(), key: key.clone() }, None)
     }
 }
 

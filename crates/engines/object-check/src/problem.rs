@@ -150,7 +150,7 @@ impl ProblemKind {
                 "Bring the drive back. If it is lost, replace or remove it or its machine: repair then rebuilds its shards."
             }
             Self::ObjectLost => {
-                "Restore this object from a backup, or upload it again; until then, or until it is deleted, reads of these bytes fail."
+                "If its bucket is replicated, `undercroft replicate fetch BUCKET` refills it from the target. Otherwise restore it from a backup, or upload it again. Until then, reads of these bytes fail."
             }
             Self::PartLost => "Upload this part again, or abort the upload.",
             Self::Key | Self::Undecodable => {

@@ -45,6 +45,8 @@ pub struct NameRecord {
     pub stamp: Option<VersionStamp>,
     /// The time of the removal on the site that has sent it, if that has named one.
     pub removed_elsewhere_at: Option<UnixMillis>,
+    /// Set when its bytes could not be read at its removal, so that a target may hold the last copy.
+    pub was_unreadable: bool,
 }
 
 impl NameRecord {
@@ -139,6 +141,8 @@ struct Wire {
     stamp: Option<String>,
     #[prost(uint64, optional, tag = "6")]
     removed_elsewhere_at_ms: Option<u64>,
+    #[prost(bool, tag = "7")]
+    was_unreadable: bool,
 }
 
 impl Record for NameRecord {
@@ -152,6 +156,7 @@ impl Record for NameRecord {
             cause: self.removed.map_or(0, |(_, cause)| cause as u32),
             stamp: self.stamp.map(|stamp| stamp.to_string()),
             removed_elsewhere_at_ms: self.removed_elsewhere_at.map(|at| at.0),
+            was_unreadable: self.was_unreadable,
         };
         codec::seal(1, &wire)
     }
@@ -166,6 +171,7 @@ impl Record for NameRecord {
             removed: wire.removed_at_ms.map(|at| (UnixMillis(at), cause)),
             stamp: codec::optional(Self::NAME, wire.stamp.as_deref(), VersionStamp::parse)?,
             removed_elsewhere_at: wire.removed_elsewhere_at_ms.map(UnixMillis),
+            was_unreadable: wire.was_unreadable,
         })
     }
 }
@@ -179,10 +185,21 @@ mod tests {
     fn golden_bytes() {
         let (name, id) = (VersionName::Uuid(VersionId::new(7)), Some(VersionId::new(9)));
         let removed = Some((UnixMillis(5), ChangeCause::Replica));
-        let record = NameRecord { name, id, removed, stamp: None, removed_elsewhere_at: None };
+        let record = NameRecord {
+            name,
+            id,
+            removed,
+            stamp: None,
+            removed_elsewhere_at: None,
+            was_unreadable: false,
+        };
         let bytes = format!("010a140a10{:032x}10011210{:032x}18052001", 7, 9);
         golden(&record, &bytes);
-        let dated = NameRecord { removed_elsewhere_at: Some(UnixMillis(4)), ..record };
+        let dated = NameRecord {
+            removed_elsewhere_at: Some(UnixMillis(4)),
+            was_unreadable: true,
+            ..record
+        };
         golden(&dated, &format!("{bytes}3004"));
         let key = key(Place { home: Home::of(BucketId::new(3)), key: "a" }, name);
         let expected = [&b"\x15\0\0\0\0\0\0\0\x03a\0\x01"[..], &[0; 15], &[7]].concat();
@@ -199,6 +216,7 @@ mod tests {
             removed,
             stamp: Some(stamp),
             removed_elsewhere_at: None,
+            was_unreadable: false,
         };
         golden(&record, &format!("010a0018052a22332f{}", "31".repeat(32)));
         let key = null_key(Place { home: Home::of(BucketId::new(3)), key: "a" }, stamp);

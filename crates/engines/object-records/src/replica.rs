@@ -1,6 +1,6 @@
 //! The facts that replication keeps inside the records of versions and uploads. They need format 3.
 
-use types::{UnixMillis, VersionId};
+use types::{BucketId, UnixMillis, VersionId};
 
 use super::Etag;
 use super::name::VersionStamp;
@@ -42,6 +42,8 @@ pub struct ReplicationFacts {
     /// The time of that import, if it has followed the version's removal. Other sites may still remember the removal,
     /// or hold the bytes from before it.
     pub revived_at: Option<UnixMillis>,
+    /// For a replica: the bucket of the site that has sent it. MinIO and release 0.3 name none.
+    pub origin: Option<BucketId>,
 }
 
 /// The identity that a version has on the site that sends it.
@@ -67,6 +69,8 @@ pub struct ReplicaSource {
     pub is_bypass_denied: bool,
     /// For a removal: the time at which a client removed the version. MinIO and release 0.3 name none.
     pub removed_at: Option<UnixMillis>,
+    /// See [`ReplicationFacts::origin`].
+    pub origin: Option<BucketId>,
 }
 
 /// A site's answer about a version of another site, in the header `x-undercroft-replica-state`.
@@ -80,11 +84,21 @@ pub enum ReplicaState {
     Deleted,
     /// It had the version, and one of its lifecycle rules has removed it.
     Expired,
+    /// It has the version's record, but has lost bytes of it, and would take them.
+    Lost,
+    /// It has the record, and the bytes lie on drives that are offline.
+    Offline,
 }
 
 impl ReplicaState {
     /// The header of the answer. In a HEAD request, it asks for the state, and holds the version's [`VersionStamp`].
     pub const HEADER: &'static str = "x-undercroft-replica-state";
+    /// The header that lists the first lost pieces of a version, as `FIRST-END,FIRST-END` without the byte `END`.
+    pub const LOST_HEADER: &'static str = "x-undercroft-lost-bytes";
+    /// The header of a PUT whose body is the lost piece at this offset.
+    pub const REFILL_HEADER: &'static str = "x-undercroft-refill-offset";
+    /// The header of [`ReplicationFacts::origin`], in the write of a replica and in the answer to a HEAD.
+    pub const ORIGIN_HEADER: &'static str = "x-undercroft-replica-origin";
 
     /// The header's value.
     pub const fn as_str(self) -> &'static str {
@@ -93,12 +107,15 @@ impl ReplicaState {
             Self::Lacking => "lacking",
             Self::Deleted => "deleted",
             Self::Expired => "expired",
+            Self::Lost => "lost",
+            Self::Offline => "offline",
         }
     }
 
     /// Reads the header's value.
     pub fn parse(text: &str) -> Option<Self> {
-        let all = [Self::Held, Self::Lacking, Self::Deleted, Self::Expired];
+        let all =
+            [Self::Held, Self::Lacking, Self::Deleted, Self::Expired, Self::Lost, Self::Offline];
         all.into_iter().find(|state| state.as_str() == text)
     }
 }
@@ -122,6 +139,7 @@ impl ReplicaSource {
             is_import: false,
             is_bypass_denied: false,
             removed_at: None,
+            origin: None,
         }
     }
 
@@ -162,6 +180,7 @@ impl ReplicaSource {
             hold_at_ms: self.hold_at.0,
             revives: self.revives,
             is_import: self.is_import,
+            origin: self.origin.map(BucketId::get),
         }
     }
 
@@ -176,6 +195,7 @@ impl ReplicaSource {
             is_import: wire.is_import,
             is_bypass_denied: false,
             removed_at: None,
+            origin: wire.origin.map(BucketId::new),
         })
     }
 }
@@ -202,6 +222,8 @@ pub(super) struct SourceWire {
     revives: bool,
     #[prost(bool, tag = "7")]
     is_import: bool,
+    #[prost(fixed64, optional, tag = "8")]
+    origin: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -222,6 +244,8 @@ pub(super) struct FactsWire {
     is_imported: bool,
     #[prost(uint64, optional, tag = "8")]
     revived_at_ms: Option<u64>,
+    #[prost(fixed64, optional, tag = "9")]
+    origin: Option<u64>,
 }
 
 impl ReplicationFacts {
@@ -235,6 +259,7 @@ impl ReplicationFacts {
             failed_slots: self.failed_slots.into(),
             is_imported: self.is_imported,
             revived_at_ms: self.revived_at.map(|at| at.0),
+            origin: self.origin.map(BucketId::get),
         })
     }
 
@@ -249,6 +274,7 @@ impl ReplicationFacts {
             failed_slots: wire.failed_slots.try_into().ok()?,
             is_imported: wire.is_imported,
             revived_at: wire.revived_at_ms.map(UnixMillis),
+            origin: wire.origin.map(BucketId::new),
         })
     }
 }
@@ -265,7 +291,7 @@ mod tests {
             let [first, second] = [0, 1].map(|at| {
                 let (name, zero) = (VersionName::Uuid(VersionId::new(names[at])), UnixMillis(0));
                 let written_ns = Some(dates[at]);
-                let source = ReplicaSource { name, written_ns, etag: None, tags_at: zero, hold_at: zero, is_import: false, revives: false, is_bypass_denied: false, removed_at: None };
+                let source = ReplicaSource { name, written_ns, etag: None, tags_at: zero, hold_at: zero, is_import: false, revives: false, is_bypass_denied: false, removed_at: None, origin: None };
                 assert_eq!(ReplicaSource::from_wire(source.to_wire()), Some(source));
                 source.date_and_id(zero, VersionId::new(0)).1
             });

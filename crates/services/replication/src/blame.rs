@@ -103,7 +103,8 @@ async fn fault_of(link: &OpenLink) -> Option<String> {
 fn class_of(error: &SendError, effect: SendEffect) -> ParkingClass {
     let is_refusal = match error {
         SendError::Impossible(_) | SendError::Target(S3Error::Unsendable) => true,
-        SendError::Target(S3Error::Transport(_) | S3Error::Malformed) => false,
+        SendError::Target(S3Error::Transport(_) | S3Error::Malformed)
+        | SendError::TargetUnreadable => false,
         SendError::Source(failure) => {
             ![ErrorKind::Unavailable, ErrorKind::Unknown].contains(&failure.kind())
         }

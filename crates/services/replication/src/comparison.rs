@@ -43,6 +43,7 @@ fn remedy_for(state: TargetState, kind: TargetKind) -> Remedy {
         TargetState::Holds | TargetState::Unproven | TargetState::Expired => Remedy::None,
         // The target refuses a deleted version. That marks it here, so lifecycle spares the last copy.
         TargetState::Lacks | TargetState::Deleted => Remedy::Offer,
+        TargetState::Lost => Remedy::Offer,
         // Only Undercroft is sure to keep its own later tags and longer lock.
         TargetState::Stale(_) if kind == TargetKind::Undercroft => Remedy::Offer,
         TargetState::Stale(what) | TargetState::Other(what) => Remedy::Report(what.to_owned()),
@@ -123,7 +124,7 @@ impl LinkSink {
         }
     }
 
-    fn is_comparable(&self, version: &RuledVersion<'_>) -> bool {
+    pub(crate) fn is_comparable(&self, version: &RuledVersion<'_>) -> bool {
         let found = &version.found;
         if version.is_withheld_marker() || version.is_replica() || found.needs_customer_key() {
             return false;

@@ -14,6 +14,7 @@ use types::{BucketId, BucketName};
 
 use crate::error::ReplicationError;
 use crate::limits::TargetLimits;
+use crate::recovery::LinkRecovery;
 use crate::setup::{PreparedTarget, TargetSetup};
 use crate::target::{ReplicationTarget, TargetKind, split_url};
 use s3_client::pace::BANDWIDTH_MIN;
@@ -45,8 +46,8 @@ pub struct NewLink {
     pub name: Option<String>,
     /// `https://HOST[:PORT]/BUCKET`.
     pub url: String,
-    /// A key of the target.
-    pub key: Credentials,
+    /// A key of the target. A replacement without one keeps the stored key.
+    pub key: Option<Credentials>,
     /// The target's region; by default this cluster's.
     pub region: Option<String>,
     /// By default the target's answer decides.
@@ -147,6 +148,8 @@ pub struct LinkStatus {
     pub progress: Option<ConsumerStatus>,
     /// Set when its bucket is deleted.
     pub is_orphan: bool,
+    /// Set from a restore of the metadata until a check has compared both sides.
+    pub is_unverified: bool,
 }
 
 impl Replication {
@@ -169,6 +172,13 @@ impl Replication {
         if former.is_some() && !new.replaces {
             return Err(ReplicationError::Exists(name));
         }
+        let key = match (&new.key, &former) {
+            (Some(key), _) => key.clone(),
+            (None, Some(former)) => self.key_of(&former.target)?,
+            (None, None) => {
+                return Err(ReplicationError::invalid("a new target needs a key: give --key-file"));
+            }
+        };
         let has_lock = self.engine.prepare_replication(&source, false).await?;
         let same = former.as_ref().map(|it| &it.target).filter(|it| it.url == url);
         let region = new.region.as_deref().or(same.map(|it| &*it.region));
@@ -177,7 +187,7 @@ impl Replication {
         let prefix =
             new.options.prefix.clone().or_else(|| Some(former.as_ref()?.rules().pop()?.prefix));
         let prefix = &prefix.unwrap_or_else(|| limits.prefix.clone());
-        let client = &self.client(&url, &region, new.key.clone())?;
+        let client = &self.client(&url, &region, key.clone())?;
         let keeps_deleted = limits.keeps_deleted == Some(true);
         let setup = TargetSetup { client, source: bucket_id, has_lock, keeps_deleted, prefix };
         let PreparedTarget { kind, is_created, is_versioned } =
@@ -198,9 +208,10 @@ impl Replication {
             bandwidth: bandwidth.filter(|limit| *limit > 0),
             limits,
             sealed_secret: String::new(),
+            recovery: LinkRecovery::default(),
         };
         self.engine.prepare_replication(&source, true).await?;
-        self.store_target(&target, &new.key).await?;
+        self.store_target(&target, &key).await?;
         let edit = |all: &mut ReplicationRules| {
             new.options.apply(all, &target.name, &target.limits);
             all.validate().map_err(ReplicationError::from)
@@ -222,12 +233,19 @@ impl Replication {
         let secret = format!("{}:{}{token}", key.access_key_id, key.secret_access_key);
         transact(&self.feeds.runtime, || async {
             let sealer = self.keychain.sealer().await?.ok_or(ReplicationError::NoKeyring)?;
+            let epoch = feed::read_epoch(&*self.feeds.kv).await?;
+            let former = self.find_target(target.bucket_id, &target.name).await?;
+            let (former, read) = former.unzip();
+            let mut recovery = former.map_or(LinkRecovery::verified(epoch), |it| it.recovery);
+            recovery.follow_replacement(epoch);
             let target = ReplicationTarget {
                 sealed_secret: sealer.seal(&place, secret.as_bytes()),
+                recovery,
                 ..target.clone()
             };
             let mut batch = Batch::default();
-            batch.guard(sealer.guard()).put(place.clone(), control::encode(&target)?);
+            batch.guard(sealer.guard());
+            control::put(&mut batch, place.clone(), read, &target)?;
             Ok(self.feeds.commit(batch).await?.then_some(()))
         })
         .await
@@ -246,13 +264,16 @@ impl Replication {
         }
         let (mut consumers, mut links) =
             (self.feeds.consumers(REPLICATION_CONSUMERS, |_| true).await?, Vec::new());
-        for (target, _) in targets {
+        let epoch = feed::read_epoch(&*self.feeds.kv).await?;
+        for (mut target, _) in targets {
+            target.recovery.enter(epoch);
             let at = consumers
                 .iter()
                 .position(|it| it.feed.0 == target.bucket_id.get() && it.name == target.name);
             let is_orphan = self.source_by_id(&target.bucket, target.bucket_id).await?.is_none();
             links.push(LinkStatus {
                 progress: at.map(|at| consumers.swap_remove(at)),
+                is_unverified: target.recovery.verified_epoch != epoch,
                 target,
                 is_orphan,
             });
@@ -321,7 +342,8 @@ impl Replication {
         target: &ReplicationTarget,
         revives: bool,
     ) -> Result<(), ReplicationError> {
-        self.rescan(target, FeedRescan { is_full: true, revives, ..FeedRescan::default() }).await
+        self.rescan(target, FeedRescan { is_full: true, revives, ..FeedRescan::default() }).await?;
+        self.change_recovery(target, &LinkRecovery::queue_check).await
     }
 
     async fn rescan(

@@ -4,6 +4,8 @@
 //! reads that version as it is now, so a late or repeated entry does no harm. After a gap, and for versions that are
 //! older than their rule, a scan of the bucket takes the place of the entries.
 //!
+//! The way back is in `recovery`: it fetches from a target what this site has lost.
+//!
 //! Not here: the rules (`bucket-rules`), and the receiving side (`objects`, `api-s3`).
 
 mod blame;
@@ -13,6 +15,7 @@ mod error;
 mod handle;
 mod limits;
 mod link;
+mod recovery;
 mod refusals;
 mod rescan;
 mod setup;
@@ -26,6 +29,9 @@ mod wire;
 
 pub use error::ReplicationError;
 pub use handle::{LinkStatus, NewLink, Replication, RuleOptions};
+pub use recovery::{
+    CheckPass, FailureReasons, LinkRecovery, RecoveryWorker, RefillPass, TargetReader,
+};
 pub use refusals::RefusalRecorder;
 pub use s3_client::Credentials;
 pub use target::{ReplicationTarget, TargetKind, TargetSweeper};

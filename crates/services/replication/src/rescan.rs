@@ -45,12 +45,7 @@ impl OpenLink {
     ) -> Result<(VersionPage, ListingMark), Failure> {
         let Some(source) = &self.source else { return Ok(Default::default()) };
         let (after, version) = after.unzip();
-        // With several rules the scan passes the keys between their prefixes.
-        let prefix = match &self.rules.rules[..] {
-            [only] => only.prefix.clone(),
-            _ => String::new(),
-        };
-        let list = ListRequest { prefix, after, max, ..ListRequest::default() };
+        let list = ListRequest { prefix: self.prefix(), after, max, ..ListRequest::default() };
         let request =
             VersionsRequest { list, after_version: version.and_then(|it| VersionName::parse(&it)) };
         let mut page = Box::pin(self.engine.export_listing(source, &request)).await?;

@@ -49,16 +49,15 @@ impl ConsumerKind for Replication {
         let link = self
             .open_link((&feed.name, BucketId::new(feed.feed.0)), name, &subscription.spec)
             .await;
-        Ok(Arc::new(LinkSink {
-            feeds: self.feeds.clone(),
-            link: link.map_err(|error| error.to_string())?,
-            prober: LinkProber::default(),
-            has_logged_omission: AtomicBool::new(false),
-        }))
+        Ok(Arc::new(LinkSink::new(self.feeds.clone(), link.map_err(|error| error.to_string())?)))
     }
 }
 
 impl LinkSink {
+    pub(crate) fn new(feeds: FeedStore, link: OpenLink) -> Self {
+        Self { feeds, link, prober: LinkProber::default(), has_logged_omission: false.into() }
+    }
+
     fn select(&self, entry: &FeedEntry) -> Option<LinkTask> {
         let change = ObjectChange::decode(&entry.payload)
             .ok()
@@ -137,10 +136,7 @@ impl FeedSink for LinkSink {
         else {
             return false;
         };
-        self.feeds
-            .kv
-            .get(&key)
-            .await
-            .is_ok_and(|found| found.map(|it| it.revision) != Some(self.link.target_read))
+        let found = kv::control::read::<ReplicationTarget>(&*self.feeds.kv, &key).await;
+        found.is_ok_and(|found| found.is_none_or(|(it, _)| !it.has_settings_of(&self.link.target)))
     }
 }

@@ -15,6 +15,7 @@ use types::{BucketId, BucketName, Revision};
 use crate::error::ReplicationError;
 use crate::handle::Replication;
 use crate::limits::TargetLimits;
+use crate::recovery::LinkRecovery;
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -43,6 +44,9 @@ pub struct ReplicationTarget {
     /// The key's id, a colon and its secret; for a temporary key also a line feed and its token.
     /// `host` reseals the field of this name in a rotation of the keyring.
     pub(crate) sealed_secret: String,
+    /// The passes that fetch from the target.
+    #[serde(default)]
+    pub recovery: LinkRecovery,
 }
 
 /// The kinds of servers, by the way in which they take versions.
@@ -69,6 +73,11 @@ impl TargetKind {
 }
 
 impl ReplicationTarget {
+    /// Whether the two differ in nothing but the progress of their passes.
+    pub(crate) fn has_settings_of(&self, other: &Self) -> bool {
+        *self == Self { recovery: self.recovery.clone(), ..other.clone() }
+    }
+
     pub(crate) fn key(bucket: BucketId, name: &str) -> Result<Key, ReplicationError> {
         if !bucket_rules::is_target_name(name) {
             return Err(ReplicationError::invalid(

@@ -10,7 +10,7 @@ use time::format_description::well_known::Rfc3339;
 
 use crate::blame::LinkProber;
 use crate::error::ReplicationError;
-use crate::handle::{LinkStatus, Replication, no_rule};
+use crate::handle::{LinkStatus, Replication};
 use crate::link::{Evidence, OpenLink, TargetState};
 use crate::rescan::ListingMark;
 use crate::sink::CONCURRENCY;
@@ -77,14 +77,7 @@ impl Replication {
         status: &LinkStatus,
         position: Option<&str>,
     ) -> Result<VerifyPage, ReplicationError> {
-        let (target, progress) = (&status.target, status.progress.as_ref().ok_or_else(no_rule)?);
-        let link = self
-            .open_link(
-                (&target.bucket, target.bucket_id),
-                &target.name,
-                &progress.subscription.spec,
-            )
-            .await?;
+        let link = self.open_listed(status).await?;
         let position = position.map_or(Ok(VerifyPosition::Source(None)), serde_json::from_str);
         match position.map_err(|_| ReplicationError::invalid("the position is malformed"))? {
             VerifyPosition::Source(after) => {
@@ -179,6 +172,14 @@ impl OpenLink {
             what: what.to_owned(),
         };
         let differs = |what: &str| VersionFinding::Difference(named(what));
+        let Some(source) = &self.source else { return Ok(None) };
+        let loss = self.engine.export_loss(source, key, name).await?;
+        if !loss.lost.is_empty() {
+            return Ok(Some(differs("its bytes are lost on this site")));
+        }
+        if loss.is_offline {
+            return Ok(Some(differs("cannot be compared: its drives on this site are offline")));
+        }
         if !found.is_head && !self.keeps_ids() {
             let has_failed = facts.failed_slots >> rule.slot & 1 == 1;
             return Ok(has_failed.then(|| {
@@ -204,6 +205,7 @@ impl OpenLink {
             }
             TargetState::Unproven => differs("cannot be compared: its ETag there is no digest"),
             TargetState::Stale(what) | TargetState::Other(what) => differs(what),
+            TargetState::Lost => differs("missing at the target, which has lost its bytes"),
             TargetState::Deleted => differs("missing at the target, which has deleted it"),
             TargetState::Expired => {
                 differs("missing at the target, whose lifecycle has expired it")

@@ -135,10 +135,12 @@ const CATALOG: &[(&str, &[MetricRow])] = &[
         ("undercroft_replication_lag_seconds", Gauge, "", "Age of the oldest change that waits for a link"),
         ("undercroft_replication_links_failing", Gauge, "", "Links that have failed for 15 s or longer"),
         ("undercroft_replication_links_resyncing", Gauge, "", "Links that scan their bucket"),
+        ("undercroft_replication_links_unverified", Gauge, "", "Links that were not compared since a restore"),
         ("undercroft_replication_failed_versions", Gauge, "", "Parked changes that a target has refused"),
         ("undercroft_replication_parked_changes", Gauge, "", "Refused and stalled changes, which are retried apart"),
         ("undercroft_replication_doubtful_versions", Gauge, "", "Differences that the last comparisons left alone"),
         ("undercroft_replication_repaired_versions_total", Counter, "", "Versions that a comparison has sent again"),
+        ("undercroft_replication_refilled_versions_total", Counter, "", "Versions whose lost bytes were fetched"),
     ]),
     ("Keys and certificates", &[
         ("undercroft_keyring_saved", Gauge, "", "1 while the saved keyring has all keys in use"),

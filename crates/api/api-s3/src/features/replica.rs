@@ -2,10 +2,11 @@
 //! of those of an ordinary write, and the gate also applies the denies of the ordinary actions.
 
 use front::signature::VendorHeader;
-use http::{HeaderMap, HeaderName, header};
+use http::{HeaderMap, HeaderName, StatusCode, header};
 use objects::{
-    Etag, ObjectLock, ReplicaError, ReplicaSource, ReplicaState, ReplicationStatus, Retention,
-    RetentionMode, Tags, VersionName, VersionStamp, WriteResult,
+    ChangeCause, Etag, ObjectLock, RefillError, RefillOutcome, ReplicaError, ReplicaSource,
+    ReplicaState, ReplicationStatus, Retention, RetentionMode, Tags, VersionName, VersionStamp,
+    WriteResult,
 };
 use tenancy::Authorized;
 use tenancy::action::{
@@ -34,13 +35,17 @@ const TAGS_AT: &str = VendorHeader::ReplicaTagsAt.name();
 const HOLD_AT: &str = VendorHeader::ReplicaHoldAt.name();
 /// A retention only grows, so the time of its change does not matter.
 const RETENTION_AT: &str = "x-minio-source-replication-retention-timestamp";
-/// Asks MinIO not to consult its own targets. This server never does.
+/// Asks MinIO not to consult its own targets. This server never does. It marks the reads of replication.
 const PROXY: &str = "x-minio-source-proxy-request";
 const REVIVE: &str = VendorHeader::ReplicaRevive.name();
 const REMOVED_AT: &str = VendorHeader::ReplicaRemovedAt.name();
 /// See [`ReplicaSource::is_import`].
 const IMPORT: &str = VendorHeader::ReplicaImport.name();
 const STATE: &str = VendorHeader::ReplicaState.name();
+const ORIGIN: &str = VendorHeader::ReplicaOrigin.name();
+const REFILL: &str = VendorHeader::ReplicaRefill.name();
+/// A sender asks again after it has refilled these.
+const LOST_PIECES_NAMED_MAX: usize = 64;
 
 fn is_set(headers: &HeaderMap, name: &str) -> bool {
     headers.get(name).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"true"))
@@ -143,6 +148,7 @@ pub(crate) fn source(call: &Call) -> ApiResult<ReplicaSource> {
         is_import: is_set(&call.headers, IMPORT),
         is_bypass_denied: false,
         removed_at: nanos(&call.headers, REMOVED_AT)?.map(|nanos| UnixMillis(nanos / 1_000_000)),
+        origin: only_header(&call.headers, ORIGIN)?.and_then(|text| text.parse().ok()),
     })
 }
 
@@ -190,6 +196,61 @@ pub(crate) async fn explain_absence(call: &Call, name: VersionName) -> ApiResult
         // A reply to HEAD has no room for the refusal; the write will get it.
         Ok(None) | Err(objects::Failure::Replica(_)) => Ok(missing),
         Err(failure) => Err(crate::mapping::failure(failure)),
+    }
+}
+
+/// The headers that tell a sender where a version is from, and whether its bytes can be read. Other callers get none.
+pub(crate) async fn report(
+    call: &Call,
+    name: Option<VersionName>,
+) -> ApiResult<Vec<(&'static str, String)>> {
+    let mut headers = Vec::new();
+    let Some(name) = name.filter(|_| call.headers.contains_key(PROXY)) else { return Ok(headers) };
+    if !call.is_permitted::<ReplicateObject>(call.object()?, KeyScope::Operation).await? {
+        return Ok(headers);
+    }
+    let proof = call.may_object::<ReplicateObject>().await?;
+    let report = call.engine().report_replica(proof, name).await;
+    let Some(report) = report.map_err(crate::mapping::failure)? else { return Ok(headers) };
+    if report.facts.cause == ChangeCause::Replica {
+        headers.push((STATUS, "REPLICA".to_owned()));
+        headers.extend(report.facts.origin.map(|origin| (ORIGIN, origin.to_string())));
+    }
+    if !report.loss.lost.is_empty() {
+        let pieces = report.loss.lost.iter().take(LOST_PIECES_NAMED_MAX);
+        let pieces = Vec::from_iter(pieces.map(|piece| format!("{}-{}", piece.start, piece.end)));
+        headers.push((STATE, ReplicaState::Lost.as_str().to_owned()));
+        headers.push((ReplicaState::LOST_HEADER, pieces.join(",")));
+    } else if report.loss.is_offline {
+        headers.push((STATE, ReplicaState::Offline.as_str().to_owned()));
+    }
+    Ok(headers)
+}
+
+/// Whether a PUT brings lost bytes of a stored version.
+pub(crate) fn is_refill(call: &Call) -> bool {
+    call.is_replica() && call.headers.contains_key(REFILL)
+}
+
+/// Stores those bytes, if the version's own digests prove them. Nothing else in the request counts.
+pub(crate) async fn refill(mut call: Call) -> ApiResult<Reply> {
+    let body = call.take_body()?;
+    let text = only_header(&call.headers, REFILL)?.unwrap_or_default();
+    let malformed =
+        |_| ApiError::argument(REFILL, clip(text), "The value must be a number of bytes.");
+    let offset = text.parse().map_err(malformed)?;
+    let name = source(&call)?.name;
+    let proof = may::<ReplicateObject>(&call, KeyScope::Operation).await?;
+    let len = body.len();
+    let body = body.into_stream().await.map_err(crate::mapping::body)?;
+    match call.engine().refill_replica(proof, name, offset, len, body).await {
+        Ok(RefillOutcome::Refilled | RefillOutcome::Needless) => Ok(Reply::empty(StatusCode::OK)),
+        Ok(RefillOutcome::Busy) => Err(crate::mapping::failure(objects::Failure::Contended)),
+        Err(RefillError::Failure(failure)) => Err(crate::mapping::failure(failure)),
+        Err(refusal @ (RefillError::OtherBytes | RefillError::NoEvidence)) => {
+            let message = format!("The lost version was not refilled: {refusal}.");
+            Err(ApiError::with(Code::InvalidRequest, message))
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! HeadObject: what GetObject says, without the body.
 
+use http::HeaderName;
 use objects::GetError;
 
 use super::get_object::{Wanted, range_text};
@@ -22,7 +23,26 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     if let Err(GetError::NoSuchVersion(name)) = result {
         return Err(Box::pin(replica::explain_absence(&call, name)).await?);
     }
-    let mut info = result.map_err(|error| mapping::get(error, range_text(&call.headers)))?;
+    let name = match &result {
+        Ok(info) => info.version,
+        Err(GetError::DeleteMarker { version, .. }) => Some(*version),
+        Err(_) => None,
+    };
+    let report = Box::pin(replica::report(&call, name)).await?;
+    let mut info = match result {
+        Ok(info) => info,
+        Err(error) => {
+            let mut error = mapping::get(error, range_text(&call.headers));
+            for (name, value) in report {
+                error = error.header(HeaderName::from_static(name), value);
+            }
+            return Err(error);
+        }
+    };
     crate::features::hide_forbidden(&call, &mut info).await?;
-    Ok(described(&call, owner, &info, overrides))
+    let mut reply = described(&call, owner, &info, overrides);
+    for (name, value) in report {
+        reply.set_amz(name, &value);
+    }
+    Ok(reply)
 }

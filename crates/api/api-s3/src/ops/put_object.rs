@@ -11,6 +11,9 @@ use crate::reply::Reply;
 use crate::{features, mapping};
 
 pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
+    if features::replica::is_refill(&call) {
+        return Box::pin(features::replica::refill(call)).await;
+    }
     let body = call.take_body()?;
     let headers = object_headers(&call.headers)?;
     let class = storage_class(&call.headers)?;

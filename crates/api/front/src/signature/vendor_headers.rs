@@ -54,6 +54,10 @@ vendor_headers! {
     ReplicaImport = "x-undercroft-import";
     /// Asks why a version is absent.
     ReplicaState = "x-undercroft-replica-state";
+    /// The bucket that sends a replica.
+    ReplicaOrigin = "x-undercroft-replica-origin";
+    /// Makes the body of a replica's write replace lost bytes of the stored version.
+    ReplicaRefill = "x-undercroft-refill-offset";
     /// Takes a snapshot, or lists those of a bucket.
     Snapshot = "x-tigris-snapshot";
     /// The snapshot to read or delete.

@@ -2,23 +2,28 @@
 
 use std::fmt::{self, Write as _};
 use std::path::PathBuf;
+use std::time::Duration;
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use clap::{Args, Subcommand};
 use control::buckets::links::{
-    AddLink, LinkComparison, LinkDifference, LinkInfo, ListLinks, ParkedChange, RemoveLink,
-    ResyncLink, VerifyLink,
+    AddLink, FetchLink, LinkComparison, LinkDifference, LinkInfo, ListLinks, ParkedChange,
+    RemoveLink, ResyncLink, VerifyLink,
 };
 use control::metadata::SecretUrl;
+use runtime::{Clock as _, RealClock};
 use types::units::{ByteSize, TimeSpan};
 
 use super::CallArgs;
 use super::remote_keys::RemoteKey;
 use super::tables::{Row, columns, readable, table};
-use crate::output::{self, Render, cell};
+use crate::output::{self, Render, cell, printable};
+use crate::process;
 
 /// `verify` counts further differences without listing them.
 const LISTED_MAX: usize = 1000;
+/// How often `fetch` asks for the progress.
+const POLL: Duration = Duration::from_millis(500);
 
 /// `replicate`.
 #[derive(Debug, Subcommand)]
@@ -30,7 +35,7 @@ pub enum ReplicateCommand {
     Add(Box<AddLinkArgs>),
     /// List the targets and their backlog.
     List(CallArgs),
-    /// Show the parked changes and the last comparison.
+    /// Show the parked changes, the refill and the last comparison.
     Status(LinkStatusArgs),
     /// Compare a bucket with its target.
     ///
@@ -38,6 +43,11 @@ pub enum ReplicateCommand {
     Verify(LinkArgs),
     /// Send every version that the target lacks.
     Resync(ResyncArgs),
+    /// Bring lost and later versions back from the target.
+    ///
+    /// Refills the versions whose bytes are lost here, and fetches those that were written after a restored backup.
+    /// Waits for the end, and exits with 1 if a version has not come back. The work goes on if you interrupt the command.
+    Fetch(LinkArgs),
     /// End the replication; the target keeps its replicas.
     Remove(LinkArgs),
 }
@@ -71,9 +81,10 @@ pub struct AddLinkArgs {
     to: String,
     /// File with a key of the target, or - for standard input.
     ///
-    /// It may hold ID:SECRET, the output of `key create`, or one profile of an AWS credentials file.
-    #[arg(long, value_name = "FILE")]
-    key_file: PathBuf,
+    /// It may hold ID:SECRET, the output of `key create`, or one profile of an AWS credentials file. With --replace, the
+    /// target keeps its key if you leave this out.
+    #[arg(long, value_name = "FILE", required_unless_present = "replace")]
+    key_file: Option<PathBuf>,
     /// Copy only keys that begin with this.
     #[arg(long, value_name = "PREFIX")]
     prefix: Option<String>,
@@ -120,6 +131,7 @@ impl ReplicateCommand {
             Self::List(call) => call.run(ListLinks),
             Self::Status(args) => status(&args),
             Self::Verify(link) => verify(&link),
+            Self::Fetch(link) => fetch(&link),
             Self::Resync(ResyncArgs { revive, link: LinkArgs { bucket, name, call } }) => {
                 call.run(ResyncLink { bucket, name, revives: revive })
             }
@@ -145,8 +157,10 @@ impl ReplicateCommand {
 
 impl AddLinkArgs {
     fn run(self) -> anyhow::Result<()> {
-        let RemoteKey { credentials, region } = RemoteKey::of_file(&self.key_file)?;
-        if credentials.session_token.is_some() {
+        let key = self.key_file.as_deref().map(RemoteKey::of_file).transpose()?;
+        let credentials = key.as_ref().map(|key| &key.credentials);
+        let session_token = credentials.and_then(|it| it.session_token.clone());
+        if session_token.is_some() {
             eprintln!(
                 "undercroft: this key is temporary. Before it expires, give a new one with --replace"
             );
@@ -154,11 +168,11 @@ impl AddLinkArgs {
         self.link.call.run(AddLink {
             bucket: self.link.bucket,
             url: SecretUrl(self.to),
-            access_key_id: credentials.access_key_id,
-            secret_access_key: SecretUrl(credentials.secret_access_key),
-            session_token: credentials.session_token.map(SecretUrl),
+            access_key_id: credentials.map(|it| it.access_key_id.clone()),
+            secret_access_key: credentials.map(|it| SecretUrl(it.secret_access_key.clone())),
+            session_token: session_token.map(SecretUrl),
             name: self.link.name,
-            region: self.region.or(region),
+            region: self.region.or(key.and_then(|key| key.region)),
             kind: serde_json::from_value(self.kind.into())?,
             prefix: self.prefix,
             class: self.class,
@@ -200,6 +214,9 @@ fn describe(link: &LinkInfo) -> Result<String, fmt::Error> {
             link.failed
         )?;
     }
+    for line in link.recovery_summary() {
+        writeln!(out, "Note: {}.", printable(&line))?;
+    }
     table(&link.parked_changes, &mut out)?;
     if *parked > link.parked_changes.len() as u64 {
         writeln!(out, "`undercroft replicate verify {bucket}` lists more.")?;
@@ -217,6 +234,44 @@ fn describe(link: &LinkInfo) -> Result<String, fmt::Error> {
         writeln!(out, "  {}", cell(doubt))?;
     }
     Ok(out)
+}
+
+fn fetch(LinkArgs { bucket, name, call }: &LinkArgs) -> anyhow::Result<()> {
+    let mut link = call.ask(&FetchLink { bucket: bucket.clone(), name: name.clone() })?;
+    let mut shown = String::new();
+    let timers = process::single_thread()?;
+    let clock = RealClock::new();
+    while link.is_recovering() {
+        let line = fetch_progress(&link);
+        if line != shown {
+            output::progress(&line);
+            shown = line;
+        }
+        timers.block_on(clock.sleep(POLL));
+        let mut links = call.ask(&ListLinks)?.into_iter();
+        let found = links.find(|it| it.bucket == link.bucket && it.name == link.name);
+        link = found.context("the target was removed during the fetch")?;
+    }
+    if call.json {
+        output::print(&link, true)?;
+    } else {
+        let notes = link.recovery_notes.iter().map(|note| format!("Note: {}.\n", printable(note)));
+        let text = format!("Done: {}.\n{}", fetch_progress(&link), String::from_iter(notes));
+        output::write(text.as_bytes())?;
+    }
+    let unfilled = link.refill.map_or(0, |it| it.unavailable + it.offline);
+    let left = unfilled + link.check.map_or(0, |it| it.unfetched);
+    ensure!(left == 0, "versions that have not come back: {left}; repeat this after a remedy");
+    Ok(())
+}
+
+fn fetch_progress(link: &LinkInfo) -> String {
+    let refilled = link.refill.as_ref().map_or(0, |it| it.refilled);
+    let remaining = link.refill.as_ref().map_or(0, |it| it.remaining);
+    let fetched = link.check.as_ref().map_or(0, |it| it.fetched);
+    let pause = link.recovery_error().map(|cause| format!("; it pauses: {}", printable(cause)));
+    let pause = pause.unwrap_or_default();
+    format!("{refilled} versions refilled, {remaining} to go, {fetched} later ones fetched{pause}")
 }
 
 fn verify(LinkArgs { bucket, name, call }: &LinkArgs) -> anyhow::Result<()> {
@@ -250,7 +305,7 @@ fn verify(LinkArgs { bucket, name, call }: &LinkArgs) -> anyhow::Result<()> {
         }
         false => format!(
             "`undercroft replicate resync {bucket}` sends what the target lacks, except with SSE-C. Add --revive for \
-             what it has deleted or expired"
+             what it has deleted or expired. `undercroft replicate fetch {bucket}` brings back what this site has lost"
         ),
     };
     ensure!(differing == 0, "versions that differ: {differing}; {remedy}");
@@ -306,7 +361,12 @@ impl Row for LinkInfo {
             .map(|example| format!("{link} has refused changes, such as {}", cell(example)));
         let unversioned =
             format!("{} keeps no versions, so deletes and overwrites there are final", self.url);
-        failure.or(refusal).or(self.doubt_note()).or(self.is_unversioned.then_some(unversioned))
+        let recovery = self.recovery_notes.first().map(|note| printable(note));
+        failure
+            .or(recovery)
+            .or(refusal)
+            .or(self.doubt_note())
+            .or(self.is_unversioned.then_some(unversioned))
     }
 }
 

@@ -12,8 +12,13 @@ mod description;
 mod plan;
 mod transfer;
 
+use std::io;
 use std::sync::Arc;
 
+use futures::TryStreamExt as _;
+use http_body::Frame;
+use http_body_util::{BodyExt as _, StreamBody};
+use outbound::RequestBody;
 use tokio::sync::Semaphore;
 
 pub(crate) use self::concessions::ConcessionMemory;
@@ -24,8 +29,9 @@ pub use self::description::{
 use self::plan::UploadPlan;
 pub use self::plan::even_parts;
 use self::transfer::UploadTransfer;
-use crate::pace::BandwidthLimit;
+use crate::pace::{BandwidthLimit, paced};
 use crate::request::CORRECTIONS_MAX;
+use crate::{S3Error, S3Request};
 
 /// A body of up to this length is sent from memory, on a kept connection.
 pub const BUFFERED_MAX_BYTES: u64 = 512 << 10;
@@ -40,6 +46,23 @@ impl Uploader {
     /// At most `streams_max` bodies of more than [`BUFFERED_MAX_BYTES`] are in transit at once.
     pub fn new(streams_max: usize, limit: Option<Arc<BandwidthLimit>>) -> Self {
         Self { streams: Semaphore::new(streams_max), limit }
+    }
+
+    /// Sends `request` once with a body of `len` bytes, within the limits. `open` runs when it is the body's turn.
+    ///
+    /// # Errors
+    /// That of `open`, or of the request.
+    pub async fn send_stream<E: From<S3Error>>(
+        &self,
+        request: S3Request,
+        len: u64,
+        open: impl Future<Output = Result<SourceBytes<io::Error>, E>>,
+    ) -> Result<(), E> {
+        let _place = if len > BUFFERED_MAX_BYTES { self.streams.acquire().await.ok() } else { None };
+        let frames = paced(open.await?, self.limit.clone()).map_ok(Frame::data);
+        let body = RequestBody::Streamed(StreamBody::new(frames).boxed_unsync());
+        request.body(body, len).send().await?;
+        Ok(())
     }
 
     /// Stores one object. A multipart upload that fails or is cancelled is aborted.

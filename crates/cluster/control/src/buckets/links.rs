@@ -12,6 +12,7 @@ use types::ErrorKind;
 use types::units::TimeSpan;
 
 use crate::buckets::event_targets::{FeedBacklog, shorten};
+pub use crate::buckets::link_recovery::{FetchLink, LinkCheckResult, LinkRefill};
 use crate::handles::Control;
 use crate::health::{Findings, HealthCheck};
 use crate::metadata::SecretUrl;
@@ -28,11 +29,11 @@ pub struct AddLink {
     /// `https://HOST[:PORT]/BUCKET`.
     #[schemars(with = "String")]
     pub url: SecretUrl,
-    /// The id of a key of the target.
-    pub access_key_id: String,
+    /// The id of a key of the target. A replacement without one keeps the stored key.
+    pub access_key_id: Option<String>,
     /// That key's secret.
-    #[schemars(with = "String")]
-    pub secret_access_key: SecretUrl,
+    #[schemars(with = "Option<String>")]
+    pub secret_access_key: Option<SecretUrl>,
     /// The token of a temporary key. The link fails when the key expires, until it is replaced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
@@ -112,7 +113,7 @@ pub struct LinkInfo {
     pub prefixes: Vec<String>,
     /// Whether the target keeps all versions that clients delete for good.
     pub keeps_deleted: bool,
-    /// `current`, `sending`, `resyncing` or `failing`; `unused` while no enabled rule names it.
+    /// `current`, `sending`, `resyncing`, `unverified` or `failing`; `unused` while no enabled rule names it.
     pub state: String,
     /// The versions that a running resync has passed.
     pub scanned: Option<u64>,
@@ -131,6 +132,18 @@ pub struct LinkInfo {
     /// Set if the target keeps no versions, so that deletes and overwrites there are final.
     #[serde(default)]
     pub is_unversioned: bool,
+    /// Set from a restore of the metadata until both sides have been compared.
+    #[serde(default)]
+    pub is_unverified: bool,
+    /// The refill of lost versions from the target.
+    #[serde(default)]
+    pub refill: Option<LinkRefill>,
+    /// The comparison after a restore.
+    #[serde(default)]
+    pub check: Option<LinkCheckResult>,
+    /// Describes what those two have left to do or have found, with the remedies.
+    #[serde(default)]
+    pub recovery_notes: Vec<String>,
     /// Its backlog.
     #[serde(flatten)]
     pub backlog: FeedBacklog,
@@ -215,13 +228,23 @@ impl Operation for AddLink {
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
         let Self { prefix, class, keeps_deleted, only_new, .. } = self;
-        let (access_key_id, secret_access_key) = (self.access_key_id, self.secret_access_key.0);
         let session_token = self.session_token.map(|token| token.0);
+        let key = match (self.access_key_id, self.secret_access_key) {
+            (Some(access_key_id), Some(SecretUrl(secret_access_key))) => {
+                Some(Credentials { access_key_id, secret_access_key, session_token })
+            }
+            (None, None) if session_token.is_none() => None,
+            _ => {
+                return Err(ReplicationError::Invalid(
+                    "a key needs its id and its secret".to_owned(),
+                ));
+            }
+        };
         let new = NewLink {
             bucket: self.bucket,
             name: self.name,
             url: self.url.0,
-            key: Credentials { access_key_id, secret_access_key, session_token },
+            key,
             region: self.region,
             kind: self.kind,
             bandwidth: self.bandwidth,
@@ -362,7 +385,7 @@ impl LinkInfo {
         ))
     }
 
-    fn new(link @ LinkStatus { target, progress, .. }: &LinkStatus) -> Self {
+    pub(super) fn new(link @ LinkStatus { target, progress, .. }: &LinkStatus) -> Self {
         let rules = link.rules();
         let (progress, state) = (progress.as_ref(), progress.as_ref().map(|it| &it.state));
         let refused = state.and_then(feed::ConsumerState::given_up);
@@ -370,11 +393,12 @@ impl LinkInfo {
         let word = match progress {
             None => "unused",
             Some(it) if it.failure().is_some() => "failing",
+            Some(_) if link.is_unverified => "unverified",
             Some(it) if it.state.rescan.is_some() => "resyncing",
             Some(it) if it.pending > 0 => "sending",
             Some(_) => "current",
         };
-        Self {
+        let info = Self {
             bucket: target.bucket.clone(),
             name: target.name.clone(),
             url: target.url.clone(),
@@ -394,8 +418,13 @@ impl LinkInfo {
             comparison: state
                 .and_then(|state| BackgroundComparison::new(state.comparison.as_ref()?)),
             is_unversioned: target.is_unversioned,
+            is_unverified: link.is_unverified && progress.is_some(),
+            refill: target.recovery.refill.as_ref().map(LinkRefill::new),
+            check: target.recovery.check.as_ref().map(LinkCheckResult::new),
+            recovery_notes: Vec::new(),
             backlog: progress.map(FeedBacklog::of).unwrap_or_default(),
-        }
+        };
+        Self { recovery_notes: info.describe_recovery(), ..info }
     }
 }
 
@@ -431,6 +460,7 @@ impl HealthCheck for LinkCheck {
             }
         }
         found.notes.extend(all.iter().filter_map(LinkInfo::doubt_note));
+        all.iter().for_each(|link| link.add_recovery_findings(&mut found));
         shorten(&mut found.problems, "replicate");
         shorten(&mut found.notes, "replicate");
         // Any tenant can cause these, so they leave the status alone. The sending site is degraded.
@@ -450,6 +480,7 @@ impl HealthCheck for LinkCheck {
                 "undercroft_replication_links_failing",
                 count(&|link| link.backlog.lasting_error(now).is_some()),
             ),
+            ("undercroft_replication_links_unverified", count(&|link| link.is_unverified)),
             ("undercroft_replication_links_resyncing", count(&|link| link.scanned.is_some())),
             (
                 "undercroft_replication_pending_changes",

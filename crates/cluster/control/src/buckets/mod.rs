@@ -2,6 +2,7 @@
 
 pub mod event_targets;
 pub mod functions;
+pub mod link_recovery;
 pub mod links;
 pub mod snapshot_jobs;
 pub mod snapshots;

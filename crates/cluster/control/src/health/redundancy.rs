@@ -93,7 +93,8 @@ impl RedundancyReport {
             (
                 self.unreadable_objects,
                 "object(s) cannot be read, because they lack more shards than the parity covers: bring back the \
-                 drives that are away or were removed; `undercroft meta verify` names the objects",
+                 drives that are away or were removed; `undercroft meta verify` names the objects. Those of \
+                 a replicated bucket are refilled from its target: see `undercroft replicate status`",
             ),
             (
                 self.unrecoverable,

@@ -46,6 +46,8 @@ pub(crate) struct Ledger {
     pub(crate) revived_at: Option<UnixMillis>,
     /// Set when the batch repeats a removal that another site has dated.
     pub(crate) removed_elsewhere_at: Option<UnixMillis>,
+    /// Set when the batch removes a version whose bytes cannot be read.
+    pub(crate) was_unreadable: bool,
     /// The entries for the bucket's feed.
     changes: Vec<Bytes>,
 }
@@ -61,6 +63,7 @@ impl Ledger {
             cause: ChangeCause::Client,
             revived_at: None,
             removed_elsewhere_at: None,
+            was_unreadable: false,
             changes: Vec::new(),
         }
     }
@@ -211,7 +214,8 @@ impl Ledger {
                 self.attach(place, object, bytes);
             }
             Version::Marker(marker) => {
-                marker.replication = self.new_facts();
+                let origin = marker.replication.origin;
+                marker.replication = ReplicationFacts { origin, ..self.new_facts() };
                 self.use_reserve();
             }
         }
@@ -222,6 +226,7 @@ impl Ledger {
                 removed: None,
                 stamp: None,
                 removed_elsewhere_at: None,
+                was_unreadable: false,
             };
             self.overwrite(name::key(place, name), record.encode());
         }
@@ -292,6 +297,7 @@ impl Ledger {
             removed: Some((self.now, self.cause)),
             stamp,
             removed_elsewhere_at: self.removed_elsewhere_at,
+            was_unreadable: self.was_unreadable,
         };
         // Release 0.3 reads only this record, also for a null version.
         self.overwrite(name::key(place, name), record.encode());
@@ -311,6 +317,7 @@ impl Ledger {
             removed: Some((self.now, self.cause)),
             stamp: Some(VersionStamp::of(head)),
             removed_elsewhere_at: None,
+            was_unreadable: false,
         };
         self.put(name::expired_marker_key(place), record.encode());
     }

@@ -248,16 +248,14 @@ impl Engine {
             }
             let planned = match found {
                 _ if adds_marker => self.plan_marker(place, key, ChangeCause::Client).await?,
-                Some(found) => Some(
-                    self.plan_removal(
-                        place,
-                        &key.bucket,
-                        &found,
-                        order.bypasses_governance,
-                        Ledger::new(self.now()),
-                    )
-                    .await?,
-                ),
+                Some(found) => {
+                    let mut ledger = Ledger::new(self.now());
+                    // A link must know it, and cannot find out once the version is gone.
+                    ledger.was_unreadable =
+                        key.bucket.is_replicated() && !self.loss_of(&found).await?.is_empty();
+                    let bypasses = order.bypasses_governance;
+                    Some(self.plan_removal(place, &key.bucket, &found, bypasses, ledger).await?)
+                }
                 None => return Ok(Attempt::Done(DeleteOutcome::Absent)),
             };
             let Some((ledger, outcome)) = planned else { return Ok(Attempt::Retry(())) };

@@ -133,7 +133,7 @@ impl Engine {
     }
 
     /// The tasks of each blob, with one read.
-    pub(super) async fn tasks_of_all(
+    pub(crate) async fn tasks_of_all(
         &self,
         blobs: &[(Home, &BlobLocation)],
     ) -> Result<Vec<Vec<Stored>>, Failure> {

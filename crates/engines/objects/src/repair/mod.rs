@@ -41,7 +41,7 @@ use crate::error::Failure;
 use crate::metadata::share::Share;
 
 pub use adopt::{AdoptError, AdoptedPage};
-pub(crate) use file::{Finding, replace_tasks};
+pub(crate) use file::{Finding, Stored, replace_tasks};
 pub(crate) use marks::RepairMarks;
 pub(crate) use movers::MoveDoubts;
 pub use movers::{MoveOrder, MoveReport};
@@ -190,6 +190,8 @@ impl Repairer {
             self.queue.restart();
         } else if self.rest_until.is_none_or(|until| self.monotonic() < until) {
             return;
+        } else if shared.has_refilled.swap(false, Ordering::AcqRel) {
+            self.queue.wake();
         }
         (self.rest_until, self.round_over) = (None, false);
     }

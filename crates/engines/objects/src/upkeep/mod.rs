@@ -6,7 +6,7 @@ pub(crate) mod audit;
 pub(crate) mod forecast;
 mod margin;
 pub(crate) mod recent;
-mod reencode;
+pub(crate) mod reencode;
 pub(crate) mod refills;
 pub(crate) mod removed_names;
 pub(crate) mod seal_backlog;
@@ -112,6 +112,8 @@ pub(crate) struct Shared {
     pub(crate) repairing: AtomicBool,
     /// See [`Engine::is_adopting`].
     pub(crate) adopting: AtomicBool,
+    /// A lost blob was replaced, so the next round of repair looks at the resting tasks too.
+    pub(crate) has_refilled: AtomicBool,
     /// Copies to be deleted, because no record will ever name them.
     pub(crate) void: Arc<VoidQueue>,
     /// Drives that are not as they should be, and since when.
@@ -139,6 +141,7 @@ impl Shared {
             draining: Mutex::default(),
             repairing: AtomicBool::new(false),
             adopting: AtomicBool::new(false),
+            has_refilled: AtomicBool::new(false),
             void,
             absences: Absences::default(),
             refills: Refills::default(),

@@ -45,15 +45,32 @@ const ATTEMPTS: usize = 8;
 /// Owners that are named to people.
 const NAMED_MAX: usize = 4;
 
+/// A blob whose owners get another one with the same plaintext.
+pub(crate) struct BlobReplacement {
+    pub(crate) home: Home,
+    pub(crate) old: BlobId,
+    /// The seal id of the new blob, if it has another than the old one.
+    pub(crate) seal_id: Option<u128>,
+    /// The reference that is switched after all others.
+    pub(crate) last: Option<kv::Key>,
+}
+
+/// The blob that an owner gets.
+#[derive(Clone, Copy)]
+struct NewBlob<'a> {
+    location: &'a BlobLocation,
+    /// See [`BlobReplacement::seal_id`].
+    seal_id: Option<u128>,
+}
+
 /// A blob on its way from one encoding to another.
 struct Move<'a> {
     home: Home,
     old: BlobId,
+    seal_id: Option<u128>,
     new: StoredBlob,
     /// The new blob until its record is committed.
     pending: Option<&'a mut Pending>,
-    /// Owners that were switched.
-    switched: usize,
     /// Owners that are about to go themselves.
     left: usize,
 }
@@ -95,13 +112,12 @@ impl Engine {
         if !(is_wider || leaves || spreads || topology.is_too_wide(location.geometry)) {
             return Ok(false);
         }
-        let pending = Some(&mut pending);
-        let mut moving = Move { home, old: id, new, pending, switched: 0, left: 0 };
-        if self.switch_owners(&mut moving).await?.is_break() || moving.left > 0 {
+        let replacement = BlobReplacement { home, old: id, seal_id: None, last: None };
+        if !self.replace_blob(replacement, &mut pending).await? {
             return Ok(false);
         }
-        tracing::info!(blob = %id, geometry = %location.geometry, into = %moving.new.id,
-            as_geometry = %moving.new.geometry, owners = moving.switched, "a blob was encoded again");
+        tracing::info!(blob = %id, geometry = %location.geometry, into = %new.id,
+            as_geometry = %new.geometry, "a blob was encoded again");
         let tasks = self.tasks_of(home, &location).await?;
         let mut ledger = Ledger::new(self.now());
         // A copy that was made meanwhile has the old blob, too, and is to be switched another time.
@@ -181,7 +197,8 @@ impl Engine {
         let page = self.inner.kv.scan(&range, PAGE_OWNERS, Direction::Forward).await?;
         for entry in &page.entries {
             let (key, value) = (entry.key.as_bytes(), &entry.value);
-            if let Some(ledger) = self.switch(home, key, value, id, &location).await? {
+            let new = NewBlob { location: &location, seal_id: None };
+            if let Some(ledger) = self.switch(home, key, value, id, new).await? {
                 self.commit_once(ledger.finish()).await?;
             }
         }
@@ -193,26 +210,45 @@ impl Engine {
         let range = reference::range(home, Target::Blob(old.id));
         let page = self.inner.kv.scan(&range, PAGE_OWNERS, Direction::Forward).await?;
         for entry in &page.entries {
-            if self.switch(home, entry.key.as_bytes(), &entry.value, old.id, old).await?.is_some() {
+            let new = NewBlob { location: old, seal_id: None };
+            if self.switch(home, entry.key.as_bytes(), &entry.value, old.id, new).await?.is_some() {
                 return Ok(true);
             }
         }
         Ok(page.more)
     }
 
-    /// Switches all owners, one by one. `Break`: the new blob cannot be used any more, or nobody can say.
-    async fn switch_owners(&self, moving: &mut Move<'_>) -> Result<ControlFlow<()>, Failure> {
-        let range = reference::range(moving.home, Target::Blob(moving.old));
+    /// Switches all owners to `pending`, one by one. Returns whether none is left with the old blob.
+    pub(crate) async fn replace_blob(
+        &self,
+        replacement: BlobReplacement,
+        pending: &mut Pending,
+    ) -> Result<bool, Failure> {
+        let BlobReplacement { home, old, seal_id, last } = replacement;
+        let new = pending.blob().clone();
+        let mut moving = Move { home, old, seal_id, new, pending: Some(pending), left: 0 };
+        let range = reference::range(home, Target::Blob(old));
         let mut owners = Cursor::live(&*self.inner.kv, range).page_entries(PAGE_OWNERS);
+        let mut deferred = None;
         while let Some(entry) = owners.next().await? {
-            let flow = self.switch_owner(moving, entry.key.as_bytes(), &entry.value).await?;
-            if flow.is_break() {
-                return Ok(flow);
+            if last.as_ref() == Some(&entry.key) {
+                deferred = Some(entry);
+                continue;
+            }
+            if self.switch_owner(&mut moving, entry.key.as_bytes(), &entry.value).await?.is_break()
+            {
+                return Ok(false);
             }
         }
-        Ok(ControlFlow::Continue(()))
+        if let Some(entry) = deferred
+            && self.switch_owner(&mut moving, entry.key.as_bytes(), &entry.value).await?.is_break()
+        {
+            return Ok(false);
+        }
+        Ok(moving.left == 0)
     }
 
+    /// `Break`: the new blob cannot be used any more, or the outcome of a commit is unknown.
     async fn switch_owner(
         &self,
         moving: &mut Move<'_>,
@@ -220,8 +256,9 @@ impl Engine {
         value: &[u8],
     ) -> Result<ControlFlow<()>, Failure> {
         let location = BlobLocation::of(&moving.new);
+        let new = NewBlob { location: &location, seal_id: moving.seal_id };
         for _ in 0..ATTEMPTS {
-            let switch = self.switch(moving.home, key, value, moving.old, &location).await?;
+            let switch = self.switch(moving.home, key, value, moving.old, new).await?;
             let Some(mut ledger) = switch else {
                 moving.left += usize::from(self.inner.kv.get(&key_of(key)?).await?.is_some());
                 return Ok(ControlFlow::Continue(()));
@@ -247,7 +284,6 @@ impl Engine {
                         self.note_written(&moving.new);
                         self.recheck_slow_write(moving.home, &moving.new, pending.began).await;
                     }
-                    moving.switched += 1;
                     return Ok(ControlFlow::Continue(()));
                 }
                 Ok(Verdict::Conflict(_)) => {
@@ -278,7 +314,7 @@ impl Engine {
         key: &[u8],
         value: &[u8],
         old: BlobId,
-        new: &BlobLocation,
+        new: NewBlob<'_>,
     ) -> Result<Switch, Failure> {
         let (_, owner) = reference::parse_key(key).ok_or(Failure::Damaged("reference"))?;
         let reference = Reference::decode(value)?;
@@ -292,7 +328,11 @@ impl Engine {
                         revision,
                         is_head,
                     }) if matches!(&object.body, Body::Blob { blob, .. } if blob.id == old) => {
-                        object.body = Body::Blob { home: home.bucket(), blob: new.clone() };
+                        object.body =
+                            Body::Blob { home: home.bucket(), blob: new.location.clone() };
+                        if let Some((seal, id)) = object.seal.as_mut().zip(new.seal_id) {
+                            seal.id = id;
+                        }
                         ledger.update(place, &object, revision, is_head);
                         true
                     }
@@ -307,8 +347,11 @@ impl Engine {
         if !is_owner {
             return Ok(None);
         }
-        if new.id != old {
-            ledger.put(reference::key(home, Target::Blob(new.id), owner), reference.encode());
+        if new.location.id != old {
+            ledger.put(
+                reference::key(home, Target::Blob(new.location.id), owner),
+                reference.encode(),
+            );
             ledger.release(home, Target::Blob(old), owner);
         }
         Ok(Some(ledger))
@@ -323,7 +366,7 @@ impl Engine {
         (upload, number): (UploadId, u16),
         object_key: &str,
         old: BlobId,
-        new: &BlobLocation,
+        new: NewBlob<'_>,
     ) -> Result<bool, Failure> {
         let keys = [
             part::key(home, upload, number),
@@ -345,7 +388,8 @@ impl Engine {
             _ => return Ok(false),
         }
         ledger.guard(Guard::Revision(part_key.clone(), found.revision));
-        ledger.put(part_key, Part { blob: Some(new.clone()), ..part }.encode());
+        let seal_id = new.seal_id.or(part.seal_id);
+        ledger.put(part_key, Part { blob: Some(new.location.clone()), seal_id, ..part }.encode());
         Ok(true)
     }
 

@@ -22,6 +22,7 @@ mod fsck;
 mod hooked;
 mod listing;
 mod locks;
+mod lost_bytes;
 mod lost_snapshots;
 mod mending;
 mod multipart;

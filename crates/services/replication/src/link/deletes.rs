@@ -17,6 +17,9 @@ use crate::setup::keeps_versions;
 use crate::target::TargetKind;
 use crate::wire;
 
+const LAST_COPY: &str = "its bytes could not be read when it was deleted here, so the target keeps what may be the last \
+    copy. Delete it there too, or bring it back with `undercroft replicate resync --revive` on that site";
+
 impl OpenLink {
     pub(super) async fn send_marker(
         &self,
@@ -82,6 +85,7 @@ impl OpenLink {
 
     /// Removes a version from the target. One without our ids gets the key's current state. The caller has the key's turn.
     pub(crate) async fn send_removal(&self, key: &str, name: VersionName) -> Result<(), SendError> {
+        Box::pin(self.spare_last_copy(key, name)).await?;
         if !self.keeps_ids() {
             return Box::pin(self.send_current_state(key, name)).await;
         }
@@ -113,6 +117,21 @@ impl OpenLink {
             };
             if is_meant {
                 self.delete_version(key, name, record.stamp, record.first_removed_at()).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses while the target has the bytes of a version that was unreadable when a client removed it here.
+    async fn spare_last_copy(&self, key: &str, name: VersionName) -> Result<(), SendError> {
+        for record in self.removals(key, name).await?.iter().filter(|it| it.was_unreadable) {
+            let HeadAnswer::Object(stored) = self.look(key, name, record.stamp).await? else {
+                continue;
+            };
+            let etag = record.stamp.and_then(|stamp| stamp.etag);
+            let is_copy = etag.is_some_and(|etag| stored.matches_etag(etag) != Some(false));
+            if is_copy && stored.state() != Some(ReplicaState::Lost) {
+                return Err(SendError::Impossible(LAST_COPY));
             }
         }
         Ok(())

@@ -42,6 +42,8 @@ pub(crate) enum TargetState {
     Stale(&'static str),
     /// It has another version in its place, with this difference.
     Other(&'static str),
+    /// It has the version's record, has lost its bytes, and would take them.
+    Lost,
     /// It lacks the version, and would refuse it if it had removed it.
     Lacks,
     /// A client has deleted the version there.
@@ -74,6 +76,11 @@ impl OpenLink {
         }
         Ok(match (self.look_for(key, version).await?, version.object()) {
             (HeadAnswer::Object(stored), Some(object)) => {
+                match stored.loss_of(object) {
+                    Some(ReplicaState::Lost) => return Ok(TargetState::Lost),
+                    Some(_) => return Err(SendError::TargetUnreadable),
+                    None => {}
+                }
                 let content =
                     Box::pin(self.compare_content(key, object, &stored, evidence)).await?;
                 if let TargetState::Other(_) = content {
@@ -114,7 +121,7 @@ impl OpenLink {
     }
 
     /// A request that reads a version.
-    fn reading(&self, method: Method, key: &str, name: VersionName) -> S3Request {
+    pub(super) fn reading(&self, method: Method, key: &str, name: VersionName) -> S3Request {
         let request = self.request(method, key, name);
         if self.keeps_ids() {
             // MinIO would otherwise ask its own targets, and this site may be one of them.

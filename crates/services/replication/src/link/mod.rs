@@ -3,7 +3,10 @@
 //! The argument why both sites converge is in `ops/replica` of the crate `objects`.
 
 mod deletes;
+mod fetch;
 mod inspect;
+mod later;
+mod refill;
 mod send;
 mod stored;
 
@@ -11,21 +14,23 @@ use std::sync::Arc;
 
 use bucket_rules::{ReplicationRule, ReplicationRules};
 use http::Method;
-use object_records::replica::ChangeCause;
+use object_records::replica::{ChangeCause, ReplicaState};
 use object_records::version::{Version, VersionName};
 use objects::{Engine, ExportedVersion, Failure, Tags};
 use runtime::Clock;
 use s3_client::pace::BandwidthLimit;
 use s3_client::{BucketClient, S3Error, S3Request, Uploader};
-use types::{BucketId, Revision};
+use tokio::sync::Semaphore;
+use types::BucketId;
 
 use crate::error::ReplicationError;
-use crate::handle::{Replication, SourceProof};
+use crate::handle::{LinkStatus, Replication, SourceProof, no_rule};
 use crate::target::{ReplicationTarget, TargetKind};
 use crate::turns::KeyTurns;
 use crate::wire;
 
 pub(crate) use inspect::{Evidence, TargetState};
+pub(crate) use later::RemoteFinding;
 
 /// Bodies that a link streams at once.
 const STREAMS_MAX: usize = 4;
@@ -37,11 +42,13 @@ pub(crate) struct OpenLink {
     /// `None` when the bucket is deleted: only removals are left to send.
     pub(crate) source: Option<SourceProof>,
     pub(crate) target: ReplicationTarget,
-    pub(crate) target_read: Revision,
     pub(crate) client: BucketClient,
     pub(crate) rules: ReplicationRules,
     pub(crate) uploader: Uploader,
     pub(crate) turns: KeyTurns,
+    limit: Option<Arc<BandwidthLimit>>,
+    /// The places of long downloads.
+    downloads: Semaphore,
 }
 
 /// The reason to look at a version.
@@ -79,12 +86,23 @@ pub(crate) enum SendError {
     Target(#[from] S3Error),
     #[error(transparent)]
     Source(#[from] Failure),
+    #[error("the target cannot read its copy now: see its health")]
+    TargetUnreadable,
     /// No retry can help until the version or the target changes.
     #[error("{0}")]
     Impossible(&'static str),
 }
 
 impl Replication {
+    pub(crate) async fn open_listed(
+        &self,
+        link: &LinkStatus,
+    ) -> Result<OpenLink, ReplicationError> {
+        let target = &link.target;
+        let rules = &link.progress.as_ref().ok_or_else(no_rule)?.subscription.spec;
+        self.open_link((&target.bucket, target.bucket_id), &target.name, rules).await
+    }
+
     pub(crate) async fn open_link(
         &self,
         (bucket, id): (&str, BucketId),
@@ -92,7 +110,7 @@ impl Replication {
         rules: &serde_json::Value,
     ) -> Result<OpenLink, ReplicationError> {
         let missing = || ReplicationError::NoTarget(bucket.to_owned(), name.to_owned());
-        let (target, target_read) = self.find_target(id, name).await?.ok_or_else(missing)?;
+        let (target, _) = self.find_target(id, name).await?.ok_or_else(missing)?;
         let rules = serde_json::from_value(rules.clone()).map(|it| target.limits.enforce(it));
         let clock = self.feeds.runtime.clock.clone();
         let limit = target.bandwidth.map(|it| Arc::new(BandwidthLimit::new(it, clock.clone())));
@@ -105,9 +123,10 @@ impl Replication {
             })?,
             clock,
             target,
-            target_read,
-            uploader: Uploader::new(STREAMS_MAX, limit),
+            uploader: Uploader::new(STREAMS_MAX, limit.clone()),
             turns: KeyTurns::default(),
+            limit,
+            downloads: Semaphore::new(STREAMS_MAX),
         })
     }
 }
@@ -115,6 +134,14 @@ impl Replication {
 impl OpenLink {
     pub(crate) fn keeps_ids(&self) -> bool {
         self.target.kind != TargetKind::S3
+    }
+
+    /// The prefix of a listing. With several rules, it passes the keys between their prefixes.
+    pub(crate) fn prefix(&self) -> String {
+        match &self.rules.rules[..] {
+            [only] => only.prefix.clone(),
+            _ => String::new(),
+        }
     }
 
     /// The version of this name, or the current one.
@@ -163,11 +190,15 @@ impl OpenLink {
         if !self.keeps_ids() {
             return request;
         }
-        let request = wire::with_identity(
+        let mut request = wire::with_identity(
             wire::as_replica(request, &kind.spell(version.name())),
             kind,
             version,
         );
+        if kind == TargetKind::Undercroft {
+            request =
+                request.header(ReplicaState::ORIGIN_HEADER, self.target.bucket_id.to_string());
+        }
         match reason {
             SendReason::Scanned { revives: true } => request.header("x-undercroft-revive", "true"),
             _ => request,

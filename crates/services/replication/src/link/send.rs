@@ -18,7 +18,7 @@ use crate::wire;
 /// A longer version is sent only if the target lacks it. For a shorter one that question costs more than a repetition.
 const UNASKED_MAX_BYTES: u64 = 1 << 20;
 /// The search for a noncurrent version reads at most this many of the target's versions.
-const COPIES_COMPARED_MAX: usize = 16;
+pub(super) const COPIES_COMPARED_MAX: usize = 16;
 
 pub(super) const OTHER_VERSION: &str = "the target has another object under its version id; both were kept. Delete one of \
     them, or copy this one onto itself to give it a new id";
@@ -114,9 +114,20 @@ impl ObjectDelivery<'_> {
 
     /// The outcome, unless the target needs the bytes.
     async fn settle(&self, answer: HeadAnswer) -> Result<Option<SendOutcome>, SendError> {
-        let Self { link, key, object, reason, .. } = *self;
+        let Self { link, key, version, object, reason, .. } = *self;
         match answer {
             HeadAnswer::Object(stored) => {
+                match stored.loss_of(object) {
+                    Some(ReplicaState::Lost) => {
+                        Box::pin(link.refill_target(key, version, object, stored.lost_pieces()))
+                            .await?;
+                    }
+                    // New tags and locks need no bytes.
+                    Some(_) if reason != SendReason::Changed => {
+                        return Err(SendError::TargetUnreadable);
+                    }
+                    _ => {}
+                }
                 let content = link.compare_content(key, object, &stored, Evidence::Bytes).await?;
                 if content == TargetState::Holds {
                     return Box::pin(self.update(&stored)).await.map(Some);

@@ -1,13 +1,17 @@
 //! Compares a target's answer to HEAD with a version. It sends no requests.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use http::HeaderMap;
 use object_records::name::NameRecord;
 use object_records::object::Object;
 use object_records::replica::ReplicaState;
 use object_records::version;
-use objects::{Etag, ObjectHeaders, ObjectLock, Retention, RetentionMode};
+use objects::{
+    ChecksumAlgorithm, ChecksumKind, ChecksumValue, Etag, ObjectHeaders, ObjectLock, Retention,
+    RetentionMode, StoredChecksum,
+};
 use s3_client::{etag_is_digest, metadata_text};
 use types::UnixMillis;
 
@@ -28,6 +32,60 @@ impl StoredHeaders {
     /// Release 0.3 and other servers state none.
     pub(super) fn state(&self) -> Option<ReplicaState> {
         ReplicaState::parse(self.text(ReplicaState::HEADER))
+    }
+
+    /// [`ReplicaState::Lost`] or [`ReplicaState::Offline`], if the target has the record of `object` without its bytes.
+    pub(super) fn loss_of(&self, object: &Object) -> Option<ReplicaState> {
+        let is_loss =
+            |state: &ReplicaState| matches!(state, ReplicaState::Lost | ReplicaState::Offline);
+        self.state().filter(is_loss).filter(|_| self.matches_bytes(object) == Some(true))
+    }
+
+    /// The first pieces that the target has lost.
+    pub(super) fn lost_pieces(&self) -> Vec<Range<u64>> {
+        let piece = |text: &str| {
+            let (start, end) = text.split_once('-')?;
+            Some(start.parse().ok()?..end.parse().ok()?)
+        };
+        self.text(ReplicaState::LOST_HEADER).split(',').filter_map(piece).collect()
+    }
+
+    /// The checksum, if the request has asked for it.
+    pub(super) fn checksum(&self) -> Option<StoredChecksum> {
+        ChecksumAlgorithm::ALL.into_iter().find_map(|algorithm| {
+            let text = self.text(&format!("x-amz-checksum-{algorithm:?}").to_ascii_lowercase());
+            let (text, parts) = text.split_once('-').unwrap_or((text, ""));
+            let parts = parts.parse().ok();
+            let kind =
+                if parts.is_some() { ChecksumKind::Composite } else { ChecksumKind::FullObject };
+            Some(StoredChecksum {
+                value: ChecksumValue::from_base64(algorithm, text)?,
+                kind,
+                parts,
+            })
+        })
+    }
+
+    /// The headers and the user metadata, as a write with them would store them.
+    pub(super) fn object_headers(&self) -> ObjectHeaders {
+        let latin1 = |name: &str| {
+            let value = self.0.get(name).filter(|value| !value.is_empty())?;
+            Some(String::from_iter(value.as_bytes().iter().copied().map(char::from)))
+        };
+        let user = self.0.iter().filter_map(|(name, value)| {
+            let name = name.as_str().strip_prefix("x-amz-meta-")?;
+            Some((name.to_owned(), metadata_text(value.as_bytes())))
+        });
+        ObjectHeaders {
+            content_type: latin1("content-type").filter(|text| text != wire::DEFAULT_TYPE),
+            content_encoding: latin1("content-encoding"),
+            content_disposition: latin1("content-disposition"),
+            content_language: latin1("content-language"),
+            cache_control: latin1("cache-control"),
+            expires: latin1("expires"),
+            website_redirect: latin1("x-amz-website-redirect-location"),
+            user: user.collect(),
+        }
     }
 
     pub(super) fn is_marker(&self) -> bool {
@@ -215,6 +273,7 @@ mod tests {
             removed,
             stamp: None,
             removed_elsewhere_at: None,
+            was_unreadable: false,
         };
         let own = stored(&[ETAG, DATE]);
         for (ms, byte, is_meant) in [(5_400, 0x11, true), (6_000, 0x11, false), (5_400, 2, false)] {

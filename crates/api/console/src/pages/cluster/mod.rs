@@ -98,6 +98,7 @@ pub(super) static SECTION: MenuSection = MenuSection {
         page!("/cluster/replication", "Replication", replication::list,
             "AddReplication" => replication::add, "The replication has begun.";
             "ResyncReplication" => replication::resync, "The resync has begun.";
+            "FetchReplicas" => replication::fetch, "The fetch has begun.";
             "RemoveReplication" => replication::remove, "The replication has ended. The target keeps its replicas.";
         ),
         page!("/cluster/backups", "Backups", backups::show,

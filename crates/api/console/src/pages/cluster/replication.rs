@@ -1,6 +1,6 @@
 //! The replication targets of all buckets, and their backlog.
 
-use control::buckets::links::{AddLink, ListLinks, RemoveLink, ResyncLink};
+use control::buckets::links::{AddLink, FetchLink, ListLinks, RemoveLink, ResyncLink};
 use control::metadata::SecretUrl;
 use serde_json::json;
 use types::units::ByteSize;
@@ -21,8 +21,8 @@ pub(super) async fn add(visit: &Visit) -> Outcome {
         bucket,
         name,
         url: SecretUrl(form.required("url")?.to_owned()),
-        access_key_id: form.required("key_id")?.to_owned(),
-        secret_access_key: SecretUrl(form.required("secret")?.to_owned()),
+        access_key_id: form.optional("key_id").map(str::to_owned),
+        secret_access_key: form.optional("secret").map(|secret| SecretUrl(secret.to_owned())),
         session_token: None,
         region: form.optional("region").map(str::to_owned),
         kind: None,
@@ -40,6 +40,12 @@ pub(super) async fn add(visit: &Visit) -> Outcome {
 pub(super) async fn resync(visit: &Visit) -> Outcome {
     let (bucket, name) = link(visit)?;
     visit.operate(ResyncLink { bucket, name, revives: visit.form.is_checked("revives") }).await?;
+    Ok(Reply::Back)
+}
+
+pub(super) async fn fetch(visit: &Visit) -> Outcome {
+    let (bucket, name) = link(visit)?;
+    visit.operate(FetchLink { bucket, name }).await?;
     Ok(Reply::Back)
 }
 

@@ -4,7 +4,7 @@ use control::buckets::event_targets::EventCheck;
 use control::buckets::links::LinkCheck;
 use events::QueueSweeper;
 use feed::{FeedKeeper, FeedWorker};
-use replication::{RefusalRecorder, TargetSweeper};
+use replication::{RecoveryWorker, RefusalRecorder, TargetSweeper};
 
 use super::Services;
 
@@ -19,5 +19,6 @@ pub(super) fn register(services: &mut Services<'_>) {
     services.add_worker(QueueSweeper::new(events.clone()));
     services.add_worker(FeedWorker::new(feeds.clone(), replication.clone()));
     services.add_worker(RefusalRecorder(replication.clone()));
+    services.add_worker(RecoveryWorker::new(replication.clone()));
     services.add_worker(TargetSweeper(replication));
 }

@@ -34,6 +34,7 @@
 //!   repeats the removals that it knows, those that it has received included.
 //! * A site whose clock is behind may date a new removal before an import. The refusal then keeps the version, and the
 //!   sender names it. A removal without a time counts as new once the imported version has reached its targets.
+//! * The removal of a version whose bytes are unreadable is not sent, because the target may hold the last copy.
 //! * A lock refuses a removal, and the loosening of a lock is not sent.
 //! * A machine of release 0.3 keeps rules 2 to 4 only.
 
@@ -91,7 +92,8 @@ impl Engine {
     /// A delete marker with the identity of `source`.
     fn marker_of(&self, source: &ReplicaSource) -> Result<DeleteMarker, Failure> {
         let (last_modified, version, lineage) = self.identify(source)?;
-        Ok(DeleteMarker { version, last_modified, lineage, replication: Default::default() })
+        let replication = ReplicationFacts { origin: source.origin, ..ReplicationFacts::default() };
+        Ok(DeleteMarker { version, last_modified, lineage, replication })
     }
 
     /// `object` with the identity of `source`.
@@ -107,6 +109,7 @@ impl Engine {
             hold_at: source.hold_at,
             has_foreign_etag: etag != object.etag,
             is_imported: source.is_import,
+            origin: source.origin,
             ..ReplicationFacts::default()
         };
         Ok(Object { last_modified, version, lineage, etag, replication, ..object })

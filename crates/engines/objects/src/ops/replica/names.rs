@@ -254,6 +254,7 @@ mod tests {
             removed: Some((UnixMillis(20), ChangeCause::Lifecycle)),
             stamp: None,
             removed_elsewhere_at: None,
+            was_unreadable: false,
         };
         let of = |ms| removal_of(&record, Some(VersionStamp { date: UnixMillis(ms), etag: None }));
         assert_eq!(of(10), Some(ChangeCause::Lifecycle));

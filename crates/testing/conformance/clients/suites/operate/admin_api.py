@@ -305,6 +305,7 @@ def add_targets(api: Api) -> None:
 def remove_targets(api: Api) -> None:
     """Their secrets must open after the rotations."""
     api.call("POST /v1/replication/{id}/resync", "source", {})
+    api.call("POST /v1/replication/{id}/fetch", "source", {})
     assert api.call("GET /v1/replication/{id}/verify", "source")["differences"] == []
     api.call("DELETE /v1/replication/{id}", "source")
     api.call("DELETE /v1/functions/{id}", "upper")

@@ -1,0 +1,169 @@
+//! Asks the drives whether blobs have enough shards to be read.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures::stream::FuturesUnordered;
+use futures::{StreamExt as _, TryStreamExt as _};
+use net::{Presence, ShardId};
+use object_records::blob::{self, Blob};
+use object_records::repair::Fault;
+use object_records::{BlobLocation, Home, Record as _};
+use types::DriveId;
+
+use super::BodyPiece;
+use crate::engine::Engine;
+use crate::error::{Failure, ReadError};
+use crate::repair::Stored;
+
+/// The wait for a drive to say which shards it has.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// Whether a blob can be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum BlobState {
+    Readable,
+    /// Not now, but drives may return with enough shards.
+    Offline,
+    Lost,
+}
+
+/// The indexes of one blob's shards, by what is known of them.
+#[derive(Default)]
+struct ShardCount {
+    whole: BTreeSet<u8>,
+    /// They exist, and some of their frames do not verify.
+    damaged: BTreeSet<u8>,
+    /// Their drives are silent, and do not count as lost yet.
+    awaited: BTreeSet<u8>,
+}
+
+impl ShardCount {
+    /// `None` if only a read can tell: the intact frames of damaged shards may suffice.
+    fn state(&self, needed: usize) -> Option<BlobState> {
+        let present = &self.whole | &self.damaged;
+        if self.whole.len() >= needed {
+            Some(BlobState::Readable)
+        } else if present.len() >= needed {
+            None
+        } else if (&present | &self.awaited).len() >= needed {
+            Some(BlobState::Offline)
+        } else {
+            Some(BlobState::Lost)
+        }
+    }
+}
+
+fn is_filed_as_corrupt(tasks: &[Stored], shard: ShardId) -> bool {
+    let mut missed = tasks.iter().flat_map(|stored| &stored.task.copies);
+    missed.any(|it| it.fault == Fault::Corrupt && it.index == shard.index && it.copy == shard.copy)
+}
+
+impl Engine {
+    /// The state of each piece's blob, with two reads of the store and one question to each drive.
+    pub(super) async fn judge_blobs(
+        &self,
+        pieces: &[BodyPiece],
+    ) -> Result<Vec<BlobState>, Failure> {
+        let keys = Vec::from_iter(pieces.iter().map(|it| blob::key(it.home, it.blob.id)));
+        let mut locations = Vec::with_capacity(pieces.len());
+        for (piece, found) in pieces.iter().zip(self.inner.kv.multi_get(&keys).await?) {
+            // The owner's record has only a hint of the places.
+            let record = found.map(|found| Blob::decode(&found.value)).transpose()?;
+            locations.push(record.map_or_else(|| piece.blob.clone(), |record| record.location));
+        }
+        let blobs = Vec::from_iter(pieces.iter().map(|piece| piece.home).zip(&locations));
+        let tasks = self.tasks_of_all(&blobs).await?;
+        let counts = self.count_shards(&locations, &tasks).await;
+        let mut states = Vec::with_capacity(pieces.len());
+        for ((home, blob), count) in blobs.into_iter().zip(counts) {
+            states.push(match count.state(blob.geometry.data()) {
+                Some(BlobState::Readable) => BlobState::Readable,
+                _ if self.is_adopting() => self.search_drives(blob).await,
+                Some(state) => state,
+                None => self.read_through(home, blob, &count).await,
+            });
+        }
+        Ok(states)
+    }
+
+    async fn count_shards(&self, blobs: &[BlobLocation], tasks: &[Vec<Stored>]) -> Vec<ShardCount> {
+        let topology = self.topology();
+        let mut by_drive: BTreeMap<DriveId, Vec<(usize, ShardId)>> = BTreeMap::new();
+        for (at, blob) in blobs.iter().enumerate() {
+            for place in blob.copies.iter().filter(|it| topology.layout.drive(it.drive).is_some()) {
+                let shard = ShardId { blob: blob.id, index: place.index, copy: place.copy };
+                by_drive.entry(place.drive).or_default().push((at, shard));
+            }
+        }
+        let ask = |(drive, shards): (DriveId, Vec<(usize, ShardId)>)| async move {
+            let ids = shards.iter().map(|(_, shard)| *shard).collect();
+            let asked = self.inner.carrier.presence(drive, ids);
+            let answer = runtime::timeout(&*self.inner.runtime.clock, PATIENCE, asked).await;
+            (drive, shards, answer.and_then(Result::ok).unwrap_or_default())
+        };
+        let mut answers = FuturesUnordered::from_iter(by_drive.into_iter().map(ask));
+        let mut counts = Vec::from_iter(blobs.iter().map(|_| ShardCount::default()));
+        while let Some((drive, shards, presences)) = answers.next().await {
+            let may_return = !self.is_out(drive);
+            for (position, (at, shard)) in shards.into_iter().enumerate() {
+                let count = &mut counts[at];
+                let indexes = match presences.get(position) {
+                    Some(Presence::Whole) if !is_filed_as_corrupt(&tasks[at], shard) => {
+                        &mut count.whole
+                    }
+                    Some(Presence::Whole | Presence::Damaged) => &mut count.damaged,
+                    None if may_return => &mut count.awaited,
+                    Some(Presence::Absent) | None => continue,
+                };
+                indexes.insert(shard.index);
+            }
+            // A hanging drive must not delay the answer about readable blobs.
+            if counts.iter().zip(blobs).all(|(it, blob)| it.whole.len() >= blob.geometry.data()) {
+                break;
+            }
+        }
+        counts
+    }
+
+    /// After a restore, the shards may lie on other drives than the record names. No blob counts as lost meanwhile.
+    async fn search_drives(&self, blob: &BlobLocation) -> BlobState {
+        let found = BTreeSet::from_iter(self.find_copies(blob).await.iter().map(|it| it.index));
+        if found.len() >= blob.geometry.data() { BlobState::Readable } else { BlobState::Offline }
+    }
+
+    async fn read_through(&self, home: Home, blob: &BlobLocation, count: &ShardCount) -> BlobState {
+        let read = async {
+            let mut bytes = self.open_blob(home, blob, 0..blob.len).await?;
+            while bytes.try_next().await?.is_some() {}
+            Ok(())
+        };
+        match read.await {
+            Ok(()) => BlobState::Readable,
+            Err(Failure::Read(ReadError::Corrupt | ReadError::Unavailable))
+                if count.awaited.is_empty() =>
+            {
+                BlobState::Lost
+            }
+            Err(_) => BlobState::Offline,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_blob_is_lost_only_if_no_returning_drive_can_help() {
+        let state = |whole: &[u8], damaged: &[u8], awaited: &[u8]| {
+            let set = |indexes: &[u8]| indexes.iter().copied().collect();
+            ShardCount { whole: set(whole), damaged: set(damaged), awaited: set(awaited) }.state(2)
+        };
+        assert_eq!(state(&[0, 2], &[], &[1]), Some(BlobState::Readable));
+        assert_eq!(state(&[0], &[1], &[]), None);
+        assert_eq!(state(&[0], &[], &[1]), Some(BlobState::Offline));
+        assert_eq!(state(&[0], &[0], &[0]), Some(BlobState::Lost), "copies of one shard");
+        assert_eq!(state(&[], &[], &[2]), Some(BlobState::Lost));
+    }
+}

@@ -1,0 +1,136 @@
+//! Versions that lack too many shards are listed, and take only the bytes that their records prove.
+
+use erasure::Geometry;
+use object_records::object::{Body, Object};
+use objects::*;
+use types::{BucketName, DriveId};
+
+use crate::repair::{Crew, all_is_whole};
+use crate::sealing::{copy_request, finalize, named, put, record, write};
+use crate::support::*;
+
+/// Replaces all drives by three others, as a recovery on empty machines does.
+fn replace_all_drives(world: &mut World) {
+    for number in 11..=13 {
+        world.add_drive(number);
+    }
+    for number in 1..=DRIVES {
+        world.carrier.detach(DriveId::new(number));
+    }
+    world.layout.drives.retain(|drive| drive.id.get() > DRIVES);
+    assert!(world.engine.set_layout(world.layout.clone(), Geometry::default_for(3)));
+}
+
+async fn lost(world: &World) -> Vec<LostVersion> {
+    let mut versions = Vec::new();
+    let mut from = None;
+    loop {
+        let page = world.engine.lost_versions(None, from.as_deref()).await.expect("a page");
+        versions.extend(page.versions);
+        from = page.next;
+        if from.is_none() {
+            versions.sort_by(|a, b| a.key.cmp(&b.key));
+            return versions;
+        }
+    }
+}
+
+async fn refill(
+    world: &World,
+    version: &LostVersion,
+    offset: u64,
+    content: &[u8],
+) -> Result<RefillOutcome, RefillError> {
+    let bucket = BucketName::new(version.bucket.as_str()).expect("a name");
+    let proof = world.gate.own_replication(bucket).await.expect("a proof");
+    let len = content.len() as u64;
+    world.engine.refill_version(&proof, &version.key, version.id, offset, len, body(content)).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sealed_objects_their_copies_and_parts_heal_on_new_drives() {
+    let mut world = World::new().await;
+    finalize(&world).await;
+    let sealing = EncryptionRequest::Named(named("one"));
+    let whole = bytes(LARGE, 1);
+    put(&world, "whole", &whole, &sealing).await;
+    let request = copy_request(&sealing, &sealing);
+    let copied = world.engine.copy_object(world.on("whole").await, world.on("copy").await, request);
+    copied.await.expect("a copy");
+    let parts = [bytes(PART, 2), bytes(LARGE, 3)];
+    let options = WriteOptions { encryption: sealing.clone(), ..WriteOptions::default() };
+    let upload = world.begin_with("parts", NewUpload { options, ..NewUpload::default() }).await;
+    let first = world.part("parts", upload, 2, &parts[0]).await.etag;
+    world.part("parts", upload, 3, &whole).await;
+    let second = world.part("parts", upload, 7, &parts[1]).await.etag;
+    world.complete("parts", upload, &[(2, &first), (7, &second)]).await.expect("completed");
+    world.put("inline", b"safe").await;
+    let head = world.head("whole").await;
+    let (_, before) = record(&world, "whole").await;
+    assert!(lost(&world).await.is_empty());
+
+    replace_all_drives(&mut world);
+    let found = lost(&world).await;
+    assert_eq!(Vec::from_iter(found.iter().map(|it| &*it.key)), ["copy", "parts", "whole"]);
+    assert_eq!(found[1].pieces, [0..PART as u64, PART as u64..(PART + LARGE) as u64]);
+    for wrong in [bytes(LARGE, 9), bytes(LARGE - 1, 1)] {
+        let refused = refill(&world, &found[2], 0, &wrong).await;
+        assert!(matches!(refused, Err(RefillError::OtherBytes)), "{refused:?}");
+    }
+    assert_eq!(lost(&world).await.len(), 3);
+    let refills = [(2, 0, &whole), (1, PART as u64, &parts[1]), (1, 0, &parts[0])];
+    for (at, offset, content) in refills {
+        let outcome = refill(&world, &found[at], offset, content).await.expect("a refill");
+        assert_eq!(outcome, RefillOutcome::Refilled);
+    }
+
+    assert!(lost(&world).await.is_empty());
+    assert_eq!(world.get("copy").await, Some(whole.clone()));
+    assert_eq!(world.get("whole").await, Some(whole));
+    assert_eq!(world.get("parts").await, Some(parts.concat()));
+    assert_eq!(world.head("whole").await, head);
+    let (_, after) = record(&world, "whole").await;
+    let seal_id = |object: &Object| object.seal.as_ref().expect("a seal").id;
+    assert_ne!(seal_id(&after), seal_id(&before), "the wrong bytes were sealed too");
+    crate::collect::collect(&world.engine).await;
+    Crew::of(&world.engine).sweep().await;
+    all_is_whole(&world).await;
+    assert_eq!(world.check().await.blobs, 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_is_replaced_while_the_shards_may_return() {
+    let mut world = World::new().await;
+    let content = bytes(LARGE, 1);
+    world.put("a", &content).await;
+    let (_, before) = record(&world, "a").await;
+    let expect_offline = async |world: &World| {
+        let found = lost(world).await.pop().expect("an unreadable version");
+        assert!(found.is_offline && found.pieces.is_empty());
+        let outcome = refill(world, &found, 0, &content).await.expect("an answer");
+        assert_eq!(outcome, RefillOutcome::Needless);
+        assert_eq!(record(world, "a").await.1, before);
+    };
+    for number in 1..=3 {
+        world.carrier.detach(DriveId::new(number));
+    }
+    expect_offline(&world).await;
+    replace_all_drives(&mut world);
+    world.engine.set_adopting(true);
+    expect_offline(&world).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_record_without_a_digest_takes_no_bytes() {
+    let mut world = World::new().await;
+    let content = bytes(LARGE, 1);
+    world.put("a", &content).await;
+    let (key, mut object) = record(&world, "a").await;
+    assert!(matches!(object.body, Body::Blob { .. }));
+    object.replication.has_foreign_etag = true;
+    write(&world, key, object_records::Record::encode(&object)).await;
+    replace_all_drives(&mut world);
+    let found = lost(&world).await.pop().expect("a lost version");
+    assert!(!found.is_provable());
+    assert!(matches!(refill(&world, &found, 0, &content).await, Err(RefillError::NoEvidence)));
+}

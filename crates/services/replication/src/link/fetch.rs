@@ -1,0 +1,185 @@
+//! Stores a later version under its id, as if the target had sent it as a replica. Its ETag or its checksum must prove
+//! the bytes.
+
+use http::Method;
+use objects::{
+    ChecksumAlgorithm, ChecksumKind, ChecksumValue, CompleteError, CompleteRequest, CompletedPart,
+    DeclaredChecksum, DeclaredDigests, DeclaredValue, Etag, Failure, NewUpload, PartRequest,
+    PutError, PutRequest, ReplicaError, StoredChecksum, UploadError, WriteOptions,
+};
+use s3_client::S3Error;
+use types::{PartNumber, UploadId};
+
+use super::later::LaterVersion;
+use super::refill::content_len;
+use super::{OpenLink, SendError};
+use crate::handle::SourceProof;
+
+const UNPROVEN: &str = "the target's bytes do not match its ETag or its checksum";
+const REFUSED: &str = "this site refuses its size or its parts";
+
+/// One attempt to fetch an object.
+struct ObjectFetch<'a> {
+    link: &'a OpenLink,
+    proof: &'a SourceProof,
+    later: &'a LaterVersion,
+    etag: Etag,
+    checksum: Option<StoredChecksum>,
+}
+
+impl OpenLink {
+    pub(crate) async fn fetch(&self, later: &LaterVersion) -> Result<(), SendError> {
+        let Some(proof) = &self.source else { return Ok(()) };
+        let stored = match later.source.etag {
+            Some(etag) => {
+                let checksum = later.stored.checksum();
+                Box::pin(ObjectFetch { link: self, proof, later, etag, checksum }.run()).await
+            }
+            None => {
+                let marked = self.engine.mark_replica(proof.for_marker(&later.key), &later.source);
+                marked.await.map(drop).map_err(SendError::from)
+            }
+        };
+        match stored {
+            // The other site's own link was faster.
+            Err(SendError::Source(Failure::Replica(ReplicaError::Stored))) => Ok(()),
+            stored => stored,
+        }
+    }
+}
+
+impl ObjectFetch<'_> {
+    async fn run(&self) -> Result<(), SendError> {
+        let _place = self.link.place_for_download(self.later.len).await;
+        if self.etag.parts == 0 { self.put_whole().await } else { self.put_in_parts().await }
+    }
+
+    fn options(&self) -> WriteOptions {
+        let mut lock = self.later.stored.lock();
+        lock.legal_hold.take_if(|is_on| !*is_on);
+        WriteOptions {
+            tags: Some(self.later.tags.clone()),
+            lock,
+            replica: Some(Box::new(self.later.source)),
+            ..WriteOptions::default()
+        }
+    }
+
+    fn get(&self) -> s3_client::S3Request {
+        self.link.reading(Method::GET, self.later.key.as_str(), self.later.source.name)
+    }
+
+    async fn put_whole(&self) -> Result<(), SendError> {
+        let Self { link, proof, later, .. } = *self;
+        let checksum = self.checksum.clone().map(|it| DeclaredChecksum {
+            algorithm: it.value.algorithm(),
+            value: DeclaredValue::Given(it.value),
+        });
+        // An ETag that another server has made may be no digest.
+        let md5 = checksum.is_none().then_some(self.etag.md5);
+        let request = PutRequest {
+            len: later.len,
+            headers: later.stored.object_headers(),
+            class: None,
+            digests: DeclaredDigests { md5, checksum },
+            conditions: Default::default(),
+            body: link.downloaded(self.get().open().await?),
+            options: self.options(),
+        };
+        match link.engine.put_object(proof.for_replica(&later.key).into_write(), request).await {
+            Ok(_) => Ok(()),
+            Err(PutError::Failure(failure)) => Err(failure.into()),
+            Err(PutError::Digest(_)) => Err(SendError::Impossible(UNPROVEN)),
+            Err(_) => Err(SendError::Impossible(REFUSED)),
+        }
+    }
+
+    /// The checksum, if an upload in parts can compute it.
+    fn checksum_of_parts(&self) -> Option<&StoredChecksum> {
+        use ChecksumAlgorithm::{Crc32, Crc32c, Crc64Nvme};
+        self.checksum.as_ref().filter(|it| {
+            it.kind == ChecksumKind::Composite
+                || [Crc32, Crc32c, Crc64Nvme].contains(&it.value.algorithm())
+        })
+    }
+
+    async fn put_in_parts(&self) -> Result<(), SendError> {
+        let Self { link, proof, later, .. } = *self;
+        let new = NewUpload {
+            headers: later.stored.object_headers(),
+            checksum: self.checksum_of_parts().map(|it| (it.value.algorithm(), it.kind)),
+            options: self.options(),
+            ..NewUpload::default()
+        };
+        let created = link.engine.create_upload(proof.for_replica(&later.key).into_write(), new);
+        let upload = created.await.map_err(of_upload)?.id;
+        let completed = Box::pin(self.complete(upload)).await;
+        if completed.is_err() {
+            // The first error is the one to report. An upload that stays open shows in the bucket's list.
+            drop(link.engine.abort_upload(proof.for_abort(&later.key), upload).await);
+        }
+        completed
+    }
+
+    async fn complete(&self, upload: UploadId) -> Result<(), SendError> {
+        let Self { link, proof, later, .. } = *self;
+        let parts = self.put_parts(upload).await?;
+        let checksum = self.checksum_of_parts().map(|it| it.value.clone());
+        if checksum.is_none() && !has_etag(&parts, self.etag) {
+            return Err(SendError::Impossible(UNPROVEN));
+        }
+        let declared_len = Some(later.len);
+        let request = CompleteRequest { parts, checksum, declared_len, ..Default::default() };
+        let writer = proof.for_replica(&later.key).into_write();
+        match link.engine.complete_upload(writer, upload, request).await {
+            Ok(_) => Ok(()),
+            Err(CompleteError::Failure(failure)) => Err(failure.into()),
+            Err(CompleteError::Mismatch) => Err(SendError::Impossible(UNPROVEN)),
+            Err(_) => Err(SendError::Impossible(REFUSED)),
+        }
+    }
+
+    async fn put_parts(&self, upload: UploadId) -> Result<Vec<CompletedPart>, SendError> {
+        let Self { link, proof, later, .. } = *self;
+        let mut parts = Vec::new();
+        let mut fetched_bytes = 0;
+        for number in (1..).map_while(PartNumber::new) {
+            let reply = match self.get().query("partNumber", &number.get().to_string()).open().await
+            {
+                // The numbers may have gaps. MinIO keeps some objects in fewer parts than their ETag names.
+                Err(error) if error.status() == Some(416) && fetched_bytes < later.len => continue,
+                Err(error) if error.status() == Some(416) => break,
+                reply => reply?,
+            };
+            let len = content_len(&reply).ok_or(S3Error::Malformed)?;
+            let checksum = self.checksum_of_parts().map(|it| DeclaredChecksum {
+                algorithm: it.value.algorithm(),
+                value: DeclaredValue::None,
+            });
+            let digests = DeclaredDigests { md5: None, checksum };
+            let body = link.downloaded(reply);
+            let request = PartRequest { upload, number, len, digests, body, customer_key: None };
+            let stored = link.engine.put_part(proof.for_replica(&later.key).into_write(), request);
+            let etag = stored.await.map_err(of_upload)?.etag;
+            parts.push(CompletedPart { number, etag, checksum: None });
+            fetched_bytes += len;
+            if parts.len() == self.etag.parts as usize {
+                break;
+            }
+        }
+        Ok(parts)
+    }
+}
+
+fn of_upload(error: UploadError) -> SendError {
+    match error {
+        UploadError::Failure(failure) => failure.into(),
+        _ => SendError::Impossible(REFUSED),
+    }
+}
+
+/// Whether `etag` is the MD5 of these parts' MD5s.
+fn has_etag(parts: &[CompletedPart], etag: Etag) -> bool {
+    let md5s = parts.iter().filter_map(|part| Etag::parse(&part.etag)).flat_map(|it| it.md5);
+    ChecksumValue::of(ChecksumAlgorithm::Md5, &Vec::from_iter(md5s)).as_bytes() == etag.md5
+}
