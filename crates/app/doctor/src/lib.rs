@@ -133,6 +133,7 @@ async fn examine_machine(
     findings.push(clock::judge(&clock, !peers.is_empty()));
     findings.extend(limits.iter().flat_map(|facts| limits::judge(facts, setup.budget_bytes)));
     findings.extend(ports.iter().map(ports::judge));
+    findings.extend(node.certificate.and_then(|own| peers::judge_certificate(own, clock.now)));
     findings.extend(node.damage);
     findings.extend(peers.iter().map(peers::judge));
     findings.extend(certificates.iter().map(|facts| certificates::judge(facts, clock.now)));

@@ -7,12 +7,13 @@ use std::sync::Arc;
 use control::topology::nodes::ListedNode;
 use futures::future::join_all;
 use host::home::{HomePaths, MachineFiles};
-use host::node::{NodeFiles, Reach};
+use host::node::{CERTIFICATE_ADVICE, NodeFiles, Reach, certificate_fault};
 use membership::nodes::NodeState;
-use net::{NodeAddress, Transport};
+use net::{NodeAddress, Transport, Validity};
 use outbound::dial::connect_tcp;
 use runtime::RealClock;
 use runtime::disk::RealDisk;
+use types::UnixMillis;
 
 use crate::probe::TimeLimit;
 use crate::report::DoctorFinding;
@@ -24,6 +25,7 @@ use crate::server::ServerFacts;
 pub(crate) struct RecordedNode {
     pub(crate) reach: Option<Reach>,
     peers: Vec<NodeAddress>,
+    pub(crate) certificate: Option<Validity>,
     /// The reason why the file or the node's certificate is unusable.
     pub(crate) damage: Option<DoctorFinding>,
 }
@@ -49,9 +51,10 @@ pub(crate) struct PeerFacts {
 pub(crate) async fn recorded(paths: HomePaths, limit: TimeLimit) -> RecordedNode {
     let read = move || NodeFiles(MachineFiles::load(Arc::new(RealDisk), paths)?).read();
     match limit.blocking(read).await {
-        Some(Ok(Some((facts, _)))) => {
+        Some(Ok(Some((facts, identity)))) => {
             let peers = facts.addresses().into_values().collect();
-            RecordedNode { reach: Some(facts.reach()), peers, damage: None }
+            let certificate = Some(identity.validity());
+            RecordedNode { reach: Some(facts.reach()), peers, certificate, damage: None }
         }
         Some(Err(error)) => {
             let advice = "run this as the server's user; if the file is damaged, delete it, and a start takes the copy on a drive";
@@ -114,6 +117,11 @@ async fn contact(url: &str, limit: TimeLimit) -> PeerContact {
             Err(error) => PeerContact::Refused(error.to_string()),
         },
     }
+}
+
+/// A finding if this node's certificate is outside its dates. That does not prevent a start.
+pub(crate) fn judge_certificate(validity: Validity, now: UnixMillis) -> Option<DoctorFinding> {
+    Some(Nodes.warning(certificate_fault(validity, now)?, CERTIFICATE_ADVICE))
 }
 
 pub(crate) fn judge(PeerFacts { url, contact, is_up }: &PeerFacts) -> DoctorFinding {

@@ -35,7 +35,7 @@ use tonic::server::{Grpc, StreamingService};
 use tonic::{Code, Status, Streaming};
 
 use crate::address::NodeAddress;
-use crate::identity::{IdentityError, node_of};
+use crate::identity::IdentityError;
 use crate::limits::{
     CONNECT_MAX, CONNECTION_WINDOW_BYTES, HANDSHAKES_MAX, HTTP2_FRAME_BYTES, JOIN_MAX,
     JOIN_MESSAGE_MAX_BYTES, JOINERS_MAX, KEEP_ALIVE, KEEP_ALIVE_TIMEOUT, MESSAGE_MAX_BYTES,
@@ -43,6 +43,7 @@ use crate::limits::{
 };
 use crate::link::{Call, Dial, Link, LinkError, Message, Refusal, Reused, cut, unreached, within};
 use crate::listen::Serving;
+use crate::roster::Caller;
 use crate::service::{JOIN, Service};
 use crate::tls::{JOIN_NAME, Tls};
 
@@ -144,6 +145,7 @@ impl Link for GrpcLink {
             if let Some(refusal) = Status::from_header_map(response.headers()) {
                 return Err(match refusal.code() {
                     Code::PermissionDenied => LinkError::Refused(Refusal::Banned),
+                    Code::Unauthenticated => LinkError::Refused(Refusal::Outdated),
                     Code::Unimplemented => LinkError::Refused(Refusal::NotServed),
                     _ => cut(refusal),
                 });
@@ -341,14 +343,14 @@ impl Door {
 
     async fn serve(&self, stream: TlsStream<TcpStream>) -> Result<(), LinkError> {
         let certificates = stream.get_ref().1.peer_certificates();
-        let peer = certificates.and_then(|chain| chain.first()).and_then(node_of);
-        let peer = peer.ok_or_else(|| cut("the certificate names no node"))?;
-        let server = self.serving.server.clone();
-        let calls = server.limits().calls_per_peer;
-        let service = service_fn(move |request: Request<hyper::body::Incoming>| {
+        let certificate = certificates.and_then(|chain| chain.first());
+        let caller = certificate.and_then(|it| Caller::new(it, self.serving.roster.clone()));
+        let caller = caller.ok_or_else(|| cut("the certificate names no node"))?;
+        let calls = self.serving.server.limits().calls_per_peer;
+        let service = service_fn(|request: Request<hyper::body::Incoming>| {
             let service = service_of(request.uri()).and_then(Service::named);
             let answerer = service.ok_or(Refusal::NotServed);
-            let answerer = answerer.and_then(|service| server.answerer(peer, service));
+            let answerer = answerer.and_then(|service| self.serving.answerer(&caller, service));
             let answer = answerer.map(|answerer| move |call| answerer.clone().answer(call));
             respond(request, MESSAGE_MAX_BYTES, answer)
         });
@@ -361,7 +363,7 @@ impl Door {
             .max_local_error_reset_streams(None);
         tokio::select! {
             ended = self.to_its_end(http.serve_connection(TokioIo::new(stream), service)) => ended,
-            () = self.serving.banned(peer) => Err(cut(format_args!("{peer} is banned"))),
+            refusal = self.serving.refused(&caller) => Err(LinkError::Refused(refusal)),
         }
     }
 
@@ -427,6 +429,7 @@ where
     };
     let code = match refusal {
         Refusal::Banned => Code::PermissionDenied,
+        Refusal::Outdated => Code::Unauthenticated,
         Refusal::NotServed => Code::Unimplemented,
     };
     Ok(Status::new(code, refusal.to_string()).into_http())

@@ -157,7 +157,10 @@ fn node_params(
 ) -> Result<CertificateParams, IdentityError> {
     let mut params = CertificateParams::new([name_of(node)]).map_err(issue)?;
     let now = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_millis(now.0);
-    (params.not_before, params.not_after) = (now - BACKDATED, now + lifetime);
+    // A clock without a battery starts in 1970, and no earlier date can be read back.
+    let earliest = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(1);
+    params.not_before = (now - BACKDATED).max(earliest);
+    params.not_after = now + lifetime;
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name_of(node));
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -183,12 +186,58 @@ impl fmt::Debug for PendingKey {
     }
 }
 
+/// The dates of a node's certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Validity {
+    /// Its first moment.
+    pub begins: UnixMillis,
+    /// Its last moment.
+    pub ends: UnixMillis,
+}
+
+impl Validity {
+    /// Reads the dates, and verifies nothing.
+    pub(crate) fn of(certificate: &CertificateDer<'_>) -> Result<Self, IdentityError> {
+        let certificate = EndEntityCert::try_from(certificate).map_err(unusable)?;
+        let judged = |at: Duration| {
+            let at = UnixTime::since_unix_epoch(at);
+            let usage = KeyUsage::server_auth();
+            certificate.verify_for_usage(&[], &[], &[], at, usage, None, None).map(drop)
+        };
+        let millis = |time: UnixTime| UnixMillis(time.as_secs().saturating_mul(1000));
+        // The library tells when a life begins and ends to whoever asks about a time before and behind it.
+        match (judged(Duration::ZERO), judged(Duration::MAX)) {
+            (
+                Err(webpki::Error::CertNotValidYet { not_before, .. }),
+                Err(webpki::Error::CertExpired { not_after, .. }),
+            ) => Ok(Self { begins: millis(not_before), ends: millis(not_after) }),
+            _ => Err(unusable("its dates cannot be read")),
+        }
+    }
+
+    /// Whether `time` lies within the dates.
+    pub fn contains(self, time: UnixMillis) -> bool {
+        (self.begins..=self.ends).contains(&time)
+    }
+
+    /// When two thirds of the certificate's life are over: time for another one.
+    pub fn renew_at(self) -> UnixMillis {
+        let issued_s = self.begins.seconds() + BACKDATED.as_secs();
+        let life_s = self.ends.seconds().saturating_sub(issued_s);
+        UnixMillis((issued_s + life_s / 3 * 2) * 1000)
+    }
+
+    /// A time at which a verifier finds no fault with the dates, and so judges all else.
+    pub(crate) fn valid_time(self) -> UnixTime {
+        UnixTime::since_unix_epoch(Duration::from_millis(self.begins.0))
+    }
+}
+
 /// A node's certificate and private key, and the authority's certificate.
 #[derive(Clone)]
 pub struct Identity {
     node: NodeId,
-    renew_at: UnixMillis,
-    pub(crate) expires_at: UnixMillis,
+    validity: Validity,
     pem: Zeroizing<String>,
 }
 
@@ -207,9 +256,9 @@ impl Identity {
         self.node
     }
 
-    /// When two thirds of the certificate's life are over: time for another one.
-    pub fn renew_at(&self) -> UnixMillis {
-        self.renew_at
+    /// The dates of the certificate.
+    pub fn validity(&self) -> Validity {
+        self.validity
     }
 
     /// Certificates and private key, to be kept as a secret.
@@ -224,8 +273,9 @@ impl Identity {
             return Err(IdentityError::Malformed("a node's and its authority's certificate"));
         };
         let node = node_of(own).ok_or(IdentityError::Malformed("the node's name"))?;
-        let (renew_at, expires_at) = renewal_and_expiry(own, authority)?;
-        let identity = Self { node, renew_at, expires_at, pem: Zeroizing::new(pem.to_owned()) };
+        let validity = Validity::of(own)?;
+        check_issuer(own, authority, validity)?;
+        let identity = Self { node, validity, pem: Zeroizing::new(pem.to_owned()) };
         identity.certified_key()?;
         Ok(identity)
     }
@@ -279,31 +329,19 @@ pub(crate) fn node_of(certificate: &CertificateDer<'_>) -> Option<NodeId> {
     names.next().is_none().then_some(node)
 }
 
-/// The moments at which two thirds and all of the life of `own` are over. `authority` must have issued it.
-fn renewal_and_expiry(
+/// Refuses `own` unless `authority` has issued it.
+fn check_issuer(
     own: &CertificateDer<'_>,
     authority: &CertificateDer<'_>,
-) -> Result<(UnixMillis, UnixMillis), IdentityError> {
+    validity: Validity,
+) -> Result<(), IdentityError> {
     let own = EndEntityCert::try_from(own).map_err(unusable)?;
     let anchors = [webpki::anchor_from_trusted_cert(authority).map_err(unusable)?];
     let algorithms = aws_lc_rs::default_provider().signature_verification_algorithms.all;
-    let judged = |at: Duration| {
-        let (at, usage) = (UnixTime::since_unix_epoch(at), KeyUsage::server_auth());
-        own.verify_for_usage(algorithms, &anchors, &[], at, usage, None, None).map(drop)
-    };
-    // The library tells when a life begins and ends to whoever asks about a time before and behind it.
-    let (begins, ends) = match (judged(Duration::ZERO), judged(Duration::MAX)) {
-        (
-            Err(webpki::Error::CertNotValidYet { not_before, .. }),
-            Err(webpki::Error::CertExpired { not_after, .. }),
-        ) => (not_before.as_secs(), not_after.as_secs()),
-        (Err(error), _) | (_, Err(error)) => return Err(unusable(error)),
-        (Ok(()), Ok(())) => return Err(unusable("it is valid for ever")),
-    };
-    judged(Duration::from_secs(begins)).map_err(unusable)?;
-    let issued = begins + BACKDATED.as_secs();
-    let renewal = issued + ends.saturating_sub(issued) / 3 * 2;
-    Ok((UnixMillis(renewal * 1000), UnixMillis(ends * 1000)))
+    let at = validity.valid_time();
+    let usage = KeyUsage::server_auth();
+    let path = own.verify_for_usage(algorithms, &anchors, &[], at, usage, None, None);
+    path.map(drop).map_err(unusable)
 }
 
 fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, IdentityError> {
@@ -371,6 +409,14 @@ mod tests {
     }
 
     #[test]
+    fn a_clock_that_starts_in_1970_makes_a_usable_certificate() {
+        let authority = Authority::create("c1").expect("made");
+        let now = UnixMillis(30_000);
+        let identity = authority.issue(NodeId::new(7), DAY, now).expect("issued");
+        assert!(identity.validity().contains(now));
+    }
+
+    #[test]
     fn a_certificate_names_one_node() {
         let authority = Authority::create("c1").expect("made");
         let identity = authority.issue(NodeId::new(7), DAY, NOW).expect("issued");
@@ -389,7 +435,7 @@ mod tests {
         assert!(!signed.contains("PRIVATE"));
         let identity = key.complete(&signed).expect("whole");
         assert_eq!(identity.node(), node);
-        assert_eq!(identity.renew_at(), UnixMillis(NOW.0 + 16 * 3600 * 1000));
+        assert_eq!(identity.validity().renew_at(), UnixMillis(NOW.0 + 16 * 3600 * 1000));
 
         let (other, _) = Identity::request().expect("made");
         assert!(matches!(other.complete(&signed), Err(IdentityError::Unusable(_))));

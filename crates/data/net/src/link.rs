@@ -77,6 +77,9 @@ pub enum Refusal {
     /// The caller does not belong to the cluster any more.
     #[error("the caller is banned from the cluster")]
     Banned,
+    /// The caller's certificate is outside its dates, and is not the newest one of a known member.
+    #[error("the caller's certificate has expired, and is not the newest one of a known member")]
+    Outdated,
     /// Nobody answers for the service that was asked for.
     #[error("it does not offer this service")]
     NotServed,

@@ -14,7 +14,10 @@ use types::NodeId;
 
 use crate::identity::Authority;
 use crate::limits::{ADMISSION_EVERY, ServeLimits};
-use crate::serve::{Join, Server};
+use crate::link::Refusal;
+use crate::roster::{Caller, Roster};
+use crate::serve::{Answerer, Join, Server};
+use crate::service::Service;
 use crate::tls::Tls;
 use crate::{grpc, quic};
 
@@ -52,7 +55,12 @@ impl Listener {
         };
         let address = tcp.local_addr()?;
         let closing = watch::Sender::new(false);
-        let serving = Serving { clock: clock.clone(), server, closing: closing.subscribe() };
+        let serving = Serving {
+            clock: clock.clone(),
+            server,
+            roster: tls.roster.clone(),
+            closing: closing.subscribe(),
+        };
         let accepting = accept(tcp, udp, tls.clone(), serving);
         Ok(Self { address, clock, closing, accepting })
     }
@@ -74,6 +82,7 @@ impl Listener {
         let serving = Serving {
             clock: clock.clone(),
             server: Arc::new(server),
+            roster: tls.roster.clone(),
             closing: closing.subscribe(),
         };
         let mut accepting = JoinSet::new();
@@ -110,6 +119,7 @@ fn accept(tcp: TcpListener, udp: Endpoint, tls: Tls, serving: Serving) -> JoinSe
 pub(crate) struct Serving {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) server: Arc<Server>,
+    pub(crate) roster: Arc<Roster>,
     closing: watch::Receiver<bool>,
 }
 
@@ -120,15 +130,28 @@ impl Serving {
         let _ = runtime::until(&mut self.closing.clone(), |closing| *closing).await;
     }
 
-    /// Returns when `peer` does not belong to the cluster any more. Whoever was banned before it came has the time to hear
-    /// so.
-    pub(crate) async fn banned(&self, peer: NodeId) {
+    /// Who answers a call of `caller`.
+    pub(crate) fn answerer(&self, caller: &Caller, service: Service) -> Result<Answerer, Refusal> {
+        self.admit(caller)?;
+        self.server.answerer(caller.node(), service)
+    }
+
+    /// Returns when `caller` is refused. Whoever was refused before it came has the time to hear so.
+    pub(crate) async fn refused(&self, caller: &Caller) -> Refusal {
         loop {
             self.clock.sleep(ADMISSION_EVERY).await;
-            if !self.server.admits(peer) {
-                return;
+            if let Err(refusal) = self.admit(caller) {
+                return refusal;
             }
         }
+    }
+
+    /// A ban comes first: a removed node must hear that, and not that its certificate is old.
+    fn admit(&self, caller: &Caller) -> Result<(), Refusal> {
+        if !self.server.admits(caller.node()) {
+            return Err(Refusal::Banned);
+        }
+        caller.check().map_err(|_| Refusal::Outdated)
     }
 }
 
@@ -141,9 +164,9 @@ mod tests {
     use rustls::pki_types::ServerName;
 
     use super::*;
-    use crate::link::{Call, Link, LinkError, Refusal};
+    use crate::link::{Call, Link, LinkError};
     use crate::tls::{JOIN_NAME, joiner};
-    use crate::{Answer, NodeAddress, Service, Transport};
+    use crate::{Answer, NodeAddress, Transport};
 
     #[derive(Default)]
     struct Counts(AtomicUsize);

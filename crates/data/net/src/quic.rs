@@ -21,16 +21,16 @@ use rustix::net::sockopt::{set_socket_recv_buffer_size, set_socket_send_buffer_s
 use rustls::pki_types::{CertificateDer, ServerName};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
-use types::NodeId;
 
 use crate::address::NodeAddress;
-use crate::identity::{IdentityError, node_of, unusable};
+use crate::identity::{IdentityError, unusable};
 use crate::limits::{
     CONNECT_MAX, CONNECTION_WINDOW_BYTES, DATAGRAM_MAX_BYTES, HANDSHAKES_MAX, KEEP_ALIVE,
     KEEP_ALIVE_TIMEOUT, MESSAGE_MAX_BYTES, SOCKET_BUFFER_BYTES, STREAM_WINDOW_BYTES,
 };
 use crate::link::{Call, Dial, Link, LinkError, Message, Refusal, Reused, cut, unreached, within};
 use crate::listen::Serving;
+use crate::roster::Caller;
 use crate::serve::{Answerer, Server};
 use crate::service::Service;
 use crate::tls::Tls;
@@ -39,6 +39,7 @@ use crate::tls::Tls;
 const BANNED: VarInt = VarInt::from_u32(1);
 const NOT_SERVED: VarInt = VarInt::from_u32(2);
 const CLOSING: VarInt = VarInt::from_u32(3);
+const OUTDATED: VarInt = VarInt::from_u32(4);
 
 /// The way to one node over QUIC.
 pub(crate) struct QuicLink {
@@ -170,6 +171,7 @@ fn unheard(error: ReadError) -> LinkError {
 fn ended(code: VarInt) -> LinkError {
     match code {
         BANNED => LinkError::Refused(Refusal::Banned),
+        OUTDATED => LinkError::Refused(Refusal::Outdated),
         NOT_SERVED => LinkError::Refused(Refusal::NotServed),
         CLOSING => unreached("the node is about to end"),
         _ => cut("the other side has ended the call"),
@@ -261,17 +263,18 @@ async fn connection(
     let connected = async { incoming.await.map_err(cut) };
     let connection = within(&*serving.clock, CONNECT_MAX, connected).await?;
     drop(handshake);
-    let peer = peer(&connection).ok_or_else(|| cut("the certificate names no node"))?;
+    let caller =
+        caller(&connection, &serving).ok_or_else(|| cut("the certificate names no node"))?;
     let service = service(&connection).ok_or_else(|| cut("an unknown service"))?;
     tokio::select! {
-        served = serve(&connection, peer, service, &serving) => served,
-        () = serving.banned(peer) => Err(cut(format_args!("{peer} is banned"))),
+        served = serve(&connection, &caller, service, &serving) => served,
+        refusal = serving.refused(&caller) => Err(LinkError::Refused(refusal)),
     }
 }
 
 async fn serve(
     connection: &Connection,
-    peer: NodeId,
+    caller: &Caller,
     service: Service,
     serving: &Serving,
 ) -> Result<(), LinkError> {
@@ -282,9 +285,10 @@ async fn serve(
             Some(_) = calls.join_next() => continue,
             () = serving.closing() => break,
         };
-        match serving.server.answerer(peer, service) {
+        match serving.answerer(caller, service) {
             Ok(answerer) => _ = calls.spawn(answer(streams, answerer)),
             Err(Refusal::Banned) => refuse(streams, BANNED),
+            Err(Refusal::Outdated) => refuse(streams, OUTDATED),
             Err(Refusal::NotServed) => refuse(streams, NOT_SERVED),
         }
     }
@@ -320,10 +324,10 @@ fn refuse((mut outgoing, mut incoming): (SendStream, RecvStream), code: VarInt) 
     let _ = incoming.stop(code);
 }
 
-fn peer(connection: &Connection) -> Option<NodeId> {
+fn caller(connection: &Connection, serving: &Serving) -> Option<Caller> {
     let identity = connection.peer_identity()?;
     let chain = identity.downcast::<Vec<CertificateDer<'static>>>().ok()?;
-    node_of(chain.first()?)
+    Caller::new(chain.first()?, serving.roster.clone())
 }
 
 fn service(connection: &Connection) -> Option<Service> {

@@ -70,11 +70,8 @@ impl Server {
         (self.admits)(peer)
     }
 
-    /// Who answers `peer`, asked for each call.
+    /// Who answers a call of `peer`, which was admitted.
     pub(crate) fn answerer(&self, peer: NodeId, service: Service) -> Result<Answerer, Refusal> {
-        if !self.admits(peer) {
-            return Err(Refusal::Banned);
-        }
         let answer = self.services.get(&service).ok_or(Refusal::NotServed)?.clone();
         let calls = self.limits.calls_per_peer as usize;
         let mut turns = self.turns.lock();

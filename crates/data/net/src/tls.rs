@@ -2,6 +2,8 @@
 //!
 //! Nodes show each other their certificates. A host that joins has none: it asks for a name that is no node's, and is led
 //! to where joining is all that there is. It knows the authority by its fingerprint alone.
+//!
+//! Between nodes the library verifies all but the dates, and the [`Roster`] judges those.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,21 +12,25 @@ use std::time::Duration;
 use parking_lot::RwLock;
 use runtime::Clock;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{ResolvesClientCert, Resumption, verify_server_cert_signed_by_trust_anchor};
+use rustls::client::{
+    ResolvesClientCert, Resumption, WebPkiServerVerifier, verify_server_cert_signed_by_trust_anchor,
+};
 use rustls::crypto::{CryptoProvider, aws_lc_rs, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
 use rustls::time_provider::TimeProvider;
 use rustls::version::TLS13;
 use rustls::{
-    CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, Error, RootCertStore,
-    ServerConfig, SignatureScheme, WantsVerifier,
+    CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, DistinguishedName, Error,
+    RootCertStore, ServerConfig, SignatureScheme, WantsVerifier,
 };
-use types::{NodeId, UnixMillis};
+use types::NodeId;
 
 use crate::fingerprint::Fingerprint;
-use crate::identity::{Identity, IdentityError, node_of, unusable};
+use crate::identity::{Identity, IdentityError, Validity, node_of, unusable};
+use crate::roster::{Members, PeerCertificate, Roster};
 
 /// The name that a host asks for which wants to join. No node has it.
 pub(crate) const JOIN_NAME: &str = "join.undercroft";
@@ -36,7 +42,8 @@ pub struct Tls {
     node: NodeId,
     roots: Arc<RootCertStore>,
     own: Arc<Own>,
-    expires_at: Arc<RwLock<UnixMillis>>,
+    validity: Arc<RwLock<Validity>>,
+    pub(crate) roster: Arc<Roster>,
     pub(crate) server: Arc<ServerConfig>,
     pub(crate) client: Arc<ClientConfig>,
     /// For hosts that join, who show no certificate.
@@ -49,9 +56,10 @@ impl Tls {
         let own = Arc::new(Own(RwLock::new(Arc::new(identity.certified_key()?))));
         // Given by hand: a default for the whole process would be global state.
         let provider = Arc::new(aws_lc_rs::default_provider());
+        let roster = Arc::new(Roster::new(clock.clone(), identity.validity()));
         let time = Arc::new(ByClock(clock));
         let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());
-        let verifier = verifier.build().map_err(unusable)?;
+        let verifier = Arc::new(CallingNode(verifier.build().map_err(unusable)?));
         let builder = || {
             let builder = ServerConfig::builder_with_details(provider.clone(), time.clone());
             builder.with_protocol_versions(&[&TLS13]).map_err(unusable)
@@ -60,12 +68,16 @@ impl Tls {
         let server = unresumed(server.with_cert_resolver(own.clone()));
         let joining = builder()?.with_no_client_auth();
         let joining = unresumed(joining.with_cert_resolver(own.clone()));
-        let client = client(&provider, time)?.with_root_certificates(roots.clone());
+        let library = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider.clone());
+        let library = library.build().map_err(unusable)?;
+        let verifier = Arc::new(CalledNode { library, roster: roster.clone() });
+        let client =
+            client(&provider, time)?.dangerous().with_custom_certificate_verifier(verifier);
         let mut client = client.with_client_cert_resolver(own.clone());
         client.resumption = Resumption::disabled();
         let (server, client, joining) = (Arc::new(server), Arc::new(client), Arc::new(joining));
-        let expires_at = Arc::new(RwLock::new(identity.expires_at));
-        Ok(Self { node: identity.node(), roots, own, expires_at, server, client, joining })
+        let validity = Arc::new(RwLock::new(identity.validity()));
+        Ok(Self { node: identity.node(), roots, own, validity, roster, server, client, joining })
     }
 
     /// Shows the certificate of `identity` from the next connection on, for all clones; those that live go on. It must be
@@ -79,13 +91,18 @@ impl Tls {
         }
         let renewed = Arc::new(identity.certified_key()?);
         *self.own.0.write() = renewed;
-        *self.expires_at.write() = identity.expires_at;
+        *self.validity.write() = identity.validity();
         Ok(())
     }
 
-    /// The end of the certificate that this node shows.
-    pub fn expires_at(&self) -> UnixMillis {
-        *self.expires_at.read()
+    /// The dates of the certificate that this node shows.
+    pub fn validity(&self) -> Validity {
+        *self.validity.read()
+    }
+
+    /// From now on the newest certificates of these nodes count outside their dates too, for all clones.
+    pub fn set_members(&self, members: Members) {
+        self.roster.replace(members);
     }
 }
 
@@ -141,6 +158,99 @@ impl ResolvesClientCert for Own {
 
     fn has_certs(&self) -> bool {
         true
+    }
+}
+
+/// Verifies a node that calls, but for the dates: the listener judges those, so that the caller hears why it is refused.
+#[derive(Debug)]
+struct CallingNode(Arc<dyn ClientCertVerifier>);
+
+impl ClientCertVerifier for CallingNode {
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        self.0.root_hint_subjects()
+    }
+
+    fn verify_client_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        _: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        let peer = PeerCertificate::parse(own).ok_or(CertificateError::BadEncoding)?;
+        self.0.verify_client_cert(own, others, peer.validity.valid_time())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.0.verify_tls12_signature(message, certificate, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.0.verify_tls13_signature(message, certificate, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.supported_verify_schemes()
+    }
+}
+
+/// Verifies a node that is called.
+struct CalledNode {
+    library: Arc<WebPkiServerVerifier>,
+    roster: Arc<Roster>,
+}
+
+impl fmt::Debug for CalledNode {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("CalledNode")
+    }
+}
+
+impl ServerCertVerifier for CalledNode {
+    fn verify_server_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let peer = PeerCertificate::parse(own).ok_or(CertificateError::BadEncoding)?;
+        let at = peer.validity.valid_time();
+        let verified = self.library.verify_server_cert(own, others, name, ocsp, at)?;
+        self.roster.judge(peer).map_err(|outdated| Error::General(outdated.to_string()))?;
+        Ok(verified)
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.library.verify_tls12_signature(message, certificate, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.library.verify_tls13_signature(message, certificate, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.library.supported_verify_schemes()
     }
 }
 

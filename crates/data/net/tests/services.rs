@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use net::{
     Admits, Answer, Authority, Call, Fingerprint, Identity, Join, Link, LinkError, Listener,
-    Message, NodeAddress, Refusal, ServeLimits, Server, Service, Tls, Transport,
+    Members, Message, NodeAddress, Refusal, ServeLimits, Server, Service, Tls, Transport,
 };
 use runtime::{Clock, RealClock, SimClock};
 use tokio::sync::Notify;
@@ -242,6 +242,44 @@ async fn a_host_joins_by_the_fingerprint(transport: Transport) {
     assert_eq!(ask(&*link, "here").await.as_deref(), Ok("cluster to 1: here"));
 }
 
+/// What a node knows whose only peer has the certificate of `tls`.
+fn only_member(node: NodeId, tls: &Tls, are_current: bool) -> Members {
+    Members { certificate_ends: [(node, Some(tls.validity().ends))].into(), are_current }
+}
+
+async fn only_the_newest_certificate_counts_outside_its_dates(transport: Transport) {
+    for days in [2000, -2000] {
+        let pair = Pair::new(transport);
+        let server = server(everybody()).with(Service::Records, Arc::new(Echo("records")));
+        let listener = pair.serve(server).await;
+        let to = pair.address(&listener);
+        let answer = Ok("records to 1: a");
+        pair.time.advance(DAY / 2);
+        let newer = |node| identity(&pair.authority, node, &pair.time).tls(pair.time.clone());
+        let newer_caller = newer(CALLER).expect("usable");
+        let newer_node = newer(NODE).expect("usable");
+        pair.time.jump_wall_ms(days * 86_400_000);
+        pair.node.set_members(only_member(CALLER, &pair.caller, false));
+        pair.caller.set_members(only_member(NODE, &pair.node, false));
+        let standing = pair.link(&to, Service::Records);
+        assert_eq!(ask(&*standing, "a").await.as_deref(), answer);
+
+        let foreign = identity(&Authority::create("c1").expect("made"), CALLER, &pair.time);
+        let foreign = foreign.tls(pair.time.clone()).expect("usable");
+        let foreign = net::link(to.clone(), NODE, Service::Records, &foreign, clock());
+        assert!(ask(&*foreign.expect("a link"), "a").await.is_err(), "another authority");
+
+        pair.node.set_members(only_member(CALLER, &newer_caller, true));
+        assert!(ask(&*standing, "a").await.is_err(), "the metadata knows better than the memory");
+        let refused = ask(&*pair.link(&to, Service::Records), "a").await;
+        assert_eq!(refused, Err(LinkError::Refused(Refusal::Outdated)));
+
+        pair.caller.set_members(only_member(NODE, &newer_node, true));
+        let replaced = ask(&*pair.link(&to, Service::Records), "a").await.expect_err("the node's");
+        assert!(replaced.to_string().contains("a newer one has replaced it"), "{replaced}");
+    }
+}
+
 async fn a_certificate_is_renewed_beneath_connections(transport: Transport) {
     let pair = Pair::new(transport);
     let server = server(everybody()).with(Service::Records, Arc::new(Echo("records")));
@@ -314,6 +352,7 @@ over_each!(
     a_busy_service_holds_up_no_other,
     who_is_banned_is_refused,
     a_host_joins_by_the_fingerprint,
+    only_the_newest_certificate_counts_outside_its_dates,
     a_certificate_is_renewed_beneath_connections,
     who_closes_lets_calls_end,
 );

@@ -24,6 +24,8 @@ const CA_KEY_FILE: &str = "ca-key.pem";
 const SERVER_FILE: &str = "self-signed-key.pem";
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
+/// The clock may be corrected at any time, and a certificate of the wrong time shuts every client out.
+const CHECK_EVERY: Duration = Duration::from_secs(60);
 const CA_DAYS: u32 = 30 * 365;
 /// Apple's systems refuse a server certificate that lasts more than 825 days.
 const SERVER_DAYS: u32 = 365;
@@ -61,7 +63,7 @@ impl SelfSigned {
         self.directory.join(CA_FILE)
     }
 
-    /// Makes the CA if there is none. Issues a certificate unless the stored one is current and lists all names.
+    /// Makes the CA if there is none, and extends it in its last year. Issues a certificate unless the stored one is current and lists all names.
     pub(super) async fn ensure(&self) -> Result<(), TlsError> {
         let Shared { files, resolver, clock } = &self.shared;
         let (ca, now) = (self.private_ca().await?, clock.now());
@@ -91,27 +93,39 @@ impl SelfSigned {
 
     async fn private_ca(&self) -> Result<PrivateCa, TlsError> {
         let path = self.directory.join(CA_KEY_FILE);
-        let pem = match self.shared.files.read_if_exists(&path).await? {
-            Some(stored) => String::from_utf8(stored).unwrap_or_default(),
-            None => {
-                let pem = self.make_ca()?;
-                self.shared.files.replace(&path, pem.as_bytes()).await?;
-                pem
+        let stored = self.shared.files.read_if_exists(&path).await?;
+        let key = match stored {
+            None => KeyPair::generate()?,
+            Some(stored) => {
+                let pem = String::from_utf8(stored).unwrap_or_default();
+                let damaged = || TlsError::DamagedCa(path.clone());
+                let ca = parse_ca(&pem).ok_or_else(damaged)?;
+                let end = Certificate::parse_bundle(&path, pem.as_bytes())?.validity.not_after;
+                let remaining_s = end.seconds().saturating_sub(self.shared.clock.now().seconds());
+                if remaining_s > (DAY * SERVER_DAYS).as_secs() {
+                    return Ok(ca);
+                }
+                // With the same key and name, a client's old copy works until it expires.
+                tracing::warn!("the private CA is renewed: give clients the new {CA_FILE}");
+                KeyPair::from_pem(&pem).map_err(|_| damaged())?
             }
         };
+        let pem = self.make_ca(&key)?;
+        self.shared.files.replace(&path, pem.as_bytes()).await?;
         parse_ca(&pem).ok_or(TlsError::DamagedCa(path))
     }
 
     /// The key, then the certificate, as PEM.
-    fn make_ca(&self) -> Result<String, rcgen::Error> {
-        let key = KeyPair::generate()?;
+    fn make_ca(&self, key: &KeyPair) -> Result<String, rcgen::Error> {
         // Clients find a CA by its name, and may trust those of several servers.
         let tail: Vec<u8> = key.public_key_raw().iter().rev().take(6).copied().collect();
         let suffix = types::hex::encode(&tail);
         let mut params = self.params(&format!("Undercroft CA {suffix}"), Vec::new(), CA_DAYS)?;
+        // A clock that is ahead now must not make a CA that is useless once the clock is right.
+        params.not_before = OffsetDateTime::UNIX_EPOCH;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        Ok(key.serialize_pem() + &params.self_signed(&key)?.pem())
+        Ok(key.serialize_pem() + &params.self_signed(key)?.pem())
     }
 
     /// The key, then the chain, as PEM. OpenSSL's strict mode requires the key usages and the key identifiers.
@@ -165,6 +179,6 @@ impl Worker for SelfSigned {
 
     async fn step(&mut self) -> Result<Progress, String> {
         self.ensure().await.map_err(|error| error.to_string())?;
-        Ok(Progress::Idle(DAY))
+        Ok(Progress::Idle(CHECK_EVERY))
     }
 }

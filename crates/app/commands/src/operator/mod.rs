@@ -30,6 +30,9 @@ pub use join::{JoinArgs, join};
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use control::{Operation, transport::client};
+use host::node::{CERTIFICATE_ADVICE, certificate_fault_at_rest};
+use runtime::disk::RealDisk;
+use runtime::{Clock as _, RealClock};
 
 use self::cluster::{
     ClassCommand, ClockCommand, DriveCommand, NodeCommand, TokenCommand, UpgradeCommand,
@@ -212,7 +215,12 @@ impl CallArgs {
             let others = running::metadata_dirs().into_iter();
             let others: String =
                 others.map(|meta| format!("; one runs with --meta {}", meta.display())).collect();
-            format!("no server is running here: {} has no control socket{others}", meta.display())
+            let fault = certificate_fault_at_rest(&RealDisk, &meta, RealClock::new().now());
+            let fault = fault.map(|fault| {
+                format!(". A server that waits for its peers has none yet. Also, {fault}; {CERTIFICATE_ADVICE}")
+            });
+            let fault = fault.unwrap_or_default();
+            format!("no server is running here: {} has no control socket{others}{fault}", meta.display())
         })
     }
 }

@@ -7,6 +7,7 @@ use std::sync::{Arc, Weak};
 use control::health::{Findings, HealthCheck};
 use front::tls::{ServedCertificate, ServedCertificates, ValidityPeriod, ValidityState};
 use host::node::Node;
+use net::Validity;
 use runtime::{Clock, Runtime, Workers};
 use types::UnixMillis;
 use types::units::TimeSpan;
@@ -57,8 +58,8 @@ impl ExpiringCredentials {
 impl HealthCheck for ExpiringCredentials {
     async fn findings(&self) -> Option<Findings> {
         let (mut found, now) = (Findings::default(), self.clock.now());
-        let node_expiry = self.node.upgrade().and_then(|node| node.certificate_expiry());
-        judge_certificates(&mut found, &self.listeners.list(), node_expiry, now);
+        let own = self.node.upgrade().and_then(|node| node.certificate());
+        judge_certificates(&mut found, &self.listeners.list(), own, now);
         let vault = self.vault.as_ref().map(|vault| vault.condition());
         judge_vault(&mut found, vault.unwrap_or_default(), now);
         Some(found)
@@ -68,7 +69,7 @@ impl HealthCheck for ExpiringCredentials {
 fn judge_certificates(
     found: &mut Findings,
     served: &[ServedCertificate],
-    node_expiry: Option<UnixMillis>,
+    own: Option<Validity>,
     now: UnixMillis,
 ) {
     let (mut expiring, mut invalid) = (0, 0);
@@ -93,9 +94,10 @@ fn judge_certificates(
         };
         judge(&format!("the TLS certificate {}", file.display()), *validity, &advice);
     }
-    if let Some(not_after) = node_expiry {
-        let validity = ValidityPeriod { not_before: UnixMillis(0), not_after };
-        let advice = "its renewal needs the keyring and the metadata; check both, and the clock";
+    if let Some(Validity { begins: not_before, ends: not_after }) = own {
+        let validity = ValidityPeriod { not_before, not_after };
+        let advice = "its renewal needs the keyring, the metadata, and a clock that a time server, the other machines \
+             or `undercroft clock confirm` confirm";
         judge("the certificate that this node shows to its peers", validity, advice);
         found.gauges.push((NODE_EXPIRY, not_after.seconds()));
     }
@@ -160,7 +162,8 @@ mod tests {
             (112, 0, 2, "to its peers expired 2 days ago"),
         ] {
             let mut found = Findings::default();
-            judge_certificates(&mut found, &served, Some(day(110)), day(today));
+            let own = Validity { begins: day(0), ends: day(110) };
+            judge_certificates(&mut found, &served, Some(own), day(today));
             let ends = [(NODE_EXPIRY, 9_504_000), (TLS_EXPIRY, 8_640_000)];
             assert_eq!(found.gauges, [ends, [(EXPIRING, expiring), (INVALID, invalid)]].concat());
             assert_eq!(found.problems.len() as u64, expiring + invalid);

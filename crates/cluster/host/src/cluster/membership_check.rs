@@ -5,6 +5,7 @@ use kv::{Cursor, KeyRange, Kv};
 use membership::nodes::{Node, NodeState};
 
 use super::{Opener, Refusal, survey};
+use crate::node::PeerAnswers;
 
 /// A peer that has not read the records yet also refuses a node that is new to it, so one refusal proves nothing.
 const REFUSALS_MAX: usize = 3;
@@ -32,19 +33,20 @@ impl Opener<'_> {
         Ok(is_it)
     }
 
-    /// The reason to wait, if peers refuse this node. `refusals` counts the calls in a row in which most of them did.
+    /// The reason to wait, if peers refuse this node or a certificate is out of date. `refusals` counts the calls in a row in which most of them did.
     pub(super) async fn check_admitted(
         &self,
         refusals: &mut usize,
     ) -> Result<Option<String>, Refusal> {
         let (Some(node), Some(id)) = (&self.node, self.node_id()) else { return Ok(None) };
-        let (refusing, peers) = node.refusing_peers().await;
+        let PeerAnswers { peers, refusing, certificate_trouble } = node.ask_peers().await;
         *refusals = if 2 * refusing > peers { *refusals + 1 } else { 0 };
         if *refusals >= REFUSALS_MAX {
             return Err(Refusal::ShutOut { id });
         }
-        Ok((refusing > 0).then(|| {
+        let refused = (refusing > 0).then(|| {
             format!("{refusing} of {peers} machines refuse node {id}: it may have been removed or banned")
-        }))
+        });
+        Ok(refused.or(certificate_trouble))
     }
 }

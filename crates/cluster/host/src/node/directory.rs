@@ -5,9 +5,11 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard};
 
 use bytes::Bytes;
 use kv::line::{Line, Peers};
-use net::{Call, Link, LinkError, Membership, Message, NodeAddress, NodeStatus, Service, Tls};
+use net::{
+    Call, Link, LinkError, Members, Membership, Message, NodeAddress, NodeStatus, Service, Tls,
+};
 use runtime::Clock;
-use types::NodeId;
+use types::{NodeId, UnixMillis};
 
 /// See the module.
 pub(crate) struct Directory {
@@ -27,6 +29,8 @@ struct Known {
     dead: BTreeSet<NodeId>,
     /// Nodes that were banned or removed; unset before the records were read.
     shut_out: Option<BTreeSet<NodeId>>,
+    /// The end of the newest certificate that each node has recorded.
+    certificate_ends: BTreeMap<NodeId, UnixMillis>,
     links: HashMap<(NodeId, Service), Arc<dyn Link>>,
     /// Rises with each change.
     version: u64,
@@ -48,6 +52,13 @@ impl Known {
         all
     }
 
+    /// Only recorded nodes count: one that is merely heard of must show a valid certificate.
+    fn members(&self) -> Members {
+        let with_end = |node: &NodeId| (*node, self.certificate_ends.get(node).copied());
+        let certificate_ends = self.recorded.keys().map(with_end).collect();
+        Members { certificate_ends, are_current: self.shut_out.is_some() }
+    }
+
     /// Changes something, and gives up the links to nodes that are elsewhere now.
     fn change(&mut self, change: impl FnOnce(&mut Self)) {
         let before = self.addresses();
@@ -67,6 +78,35 @@ impl Directory {
     /// From here on this is shown to others. Only the first one counts: a certificate is renewed in place.
     pub(crate) fn show(&self, tls: Tls) {
         let _ = self.tls.set(tls);
+        self.publish_members(&self.known());
+    }
+
+    fn publish_members(&self, known: &Known) {
+        if let Some(tls) = self.tls.get() {
+            tls.set_members(known.members());
+        }
+    }
+
+    /// Takes note of the newest certificates of the other nodes. A node whose entry changes is dialled and verified again.
+    pub(super) fn set_certificate_ends(&self, ends: BTreeMap<NodeId, UnixMillis>) {
+        let known = &mut *self.known.write().unwrap_or_else(PoisonError::into_inner);
+        if known.certificate_ends != ends {
+            known.links.retain(|(node, _), _| known.certificate_ends.get(node) == ends.get(node));
+            known.certificate_ends = ends;
+            known.version += 1;
+            self.publish_members(known);
+        }
+    }
+
+    /// Makes new connections for all further calls; those under way go on.
+    pub(super) fn reconnect(&self) {
+        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
+        known.change(|known| known.links.clear());
+    }
+
+    /// Whether any other node is heard now.
+    pub(super) fn hears_anybody(&self) -> bool {
+        !self.known().told.is_empty()
     }
 
     /// What is shown to others.
@@ -83,6 +123,7 @@ impl Directory {
         let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
         if known.recorded != addresses || known.shut_out != shut_out {
             known.change(|known| (known.recorded, known.shut_out) = (addresses, shut_out));
+            self.publish_members(&known);
         }
     }
 

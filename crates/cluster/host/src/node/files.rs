@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use membership::nodes::Role;
-use net::{Identity, NodeAddress};
+use net::{Identity, NodeAddress, Validity};
 use runtime::disk::Disk;
 use serde::{Deserialize, Serialize};
-use types::NodeId;
+use types::{NodeId, UnixMillis};
 
 use crate::home::{CERTIFICATE, FACTS, MachineFiles, read_public};
 
@@ -38,6 +38,22 @@ pub struct Facts {
     pub roles: BTreeSet<Role>,
     /// URLs of the others.
     pub(crate) peers: BTreeMap<NodeId, String>,
+    /// The end of the newest certificate that each of the others has recorded.
+    #[serde(
+        rename = "peer_certificates_end_ms",
+        default,
+        skip_serializing_if = "BTreeMap::is_empty"
+    )]
+    pub(super) certificate_ends: BTreeMap<NodeId, UnixMillis>,
+    /// The dates in `node.pem`, for commands that cannot open that file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    certificate: Option<CertificateDates>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct CertificateDates {
+    begins_ms: UnixMillis,
+    ends_ms: UnixMillis,
 }
 
 impl Facts {
@@ -45,7 +61,27 @@ impl Facts {
     pub fn new(cluster: &str, node: NodeId, reach: &Reach) -> Self {
         let Reach { url, listen, zone, roles } = reach.clone();
         let (cluster, peers) = (cluster.to_owned(), BTreeMap::new());
-        Self { v: VERSION, cluster, node, url, listen, zone, roles, peers }
+        Self {
+            v: VERSION,
+            cluster,
+            node,
+            url,
+            listen,
+            zone,
+            roles,
+            peers,
+            certificate_ends: BTreeMap::new(),
+            certificate: None,
+        }
+    }
+
+    /// The dates of this node's certificate; absent if release 0.3 wrote the file last.
+    pub(super) fn own_certificate(&self) -> Option<Validity> {
+        self.certificate.map(|dates| Validity { begins: dates.begins_ms, ends: dates.ends_ms })
+    }
+
+    pub(super) fn set_own_certificate(&mut self, Validity { begins, ends }: Validity) {
+        self.certificate = Some(CertificateDates { begins_ms: begins, ends_ms: ends });
     }
 
     /// Those of a stopped machine, which need no keyring; `None` if it is no node.
@@ -186,7 +222,6 @@ mod tests {
 
     use net::Authority;
     use runtime::disk::SimDisk;
-    use types::UnixMillis;
 
     use super::*;
 

@@ -1,6 +1,7 @@
 //! This machine as one node of several: its identity, its connections to the other nodes, the services that it offers them, and the worker that
 //! applies the cluster's changes. A machine that never had a `--node-url` has no [`Node`].
 
+mod certificate;
 mod directory;
 mod files;
 mod joining;
@@ -27,22 +28,24 @@ use membership::secret::JoinSecret;
 use membership::tokens::CERTIFICATE_LIFE;
 use membership::{Records, authority};
 use net::{
-    Answer, Facts as Told, Gossip, Identity, LinkError, Listener, Refusal, ServeLimits, Service,
-    ShardServer, ShardTransport,
+    Answer, Facts as Told, Gossip, Identity, Listener, ServeLimits, Service, ShardServer,
+    ShardTransport,
 };
 use runtime::Runtime;
 use tenancy::Keychain;
 use tokio::task::JoinHandle;
 use types::{ClusterId, NodeId};
 
+pub(crate) use certificate::PeerAnswers;
 use directory::{Directory, Lines, URL};
 pub(crate) use files::Facts;
 use joining::Door;
 use serving::{ForRecords, ForReplicas, Services};
 
 pub use crate::home::{CERTIFICATE, FACTS};
+pub use certificate::{CERTIFICATE_ADVICE, certificate_fault, certificate_fault_at_rest};
 pub use files::{NodeFiles, Reach, everything};
-pub use joining::{Invitations, become_node};
+pub use joining::{Invitations, OldDrives, become_node};
 pub(crate) use joining::{exchange, reply_to};
 pub use session_reaper::DeadSessionReaper;
 pub use shares::ShareKeeper;
@@ -140,7 +143,11 @@ impl Node {
             runtime,
         };
         if let Some((facts, identity)) = found {
+            node.directory.set_certificate_ends(facts.certificate_ends.clone());
             node.directory.replace(facts.addresses(), None);
+            if let Some(fault) = certificate_fault(identity.validity(), node.runtime.clock.now()) {
+                tracing::warn!("{fault}; {CERTIFICATE_ADVICE}");
+            }
             node.become_one(facts, &identity).await?;
         }
         Ok(Some(Arc::new(node)))
@@ -149,11 +156,6 @@ impl Node {
     /// Its id, once it has a certificate.
     pub fn id(&self) -> Option<NodeId> {
         self.facts().as_ref().map(|facts| facts.node)
-    }
-
-    /// The end of its certificate, once it has one.
-    pub fn certificate_expiry(&self) -> Option<types::UnixMillis> {
-        self.directory.tls().map(|tls| tls.expires_at())
     }
 
     /// The number of machines that it knows of, itself included.
@@ -185,18 +187,6 @@ impl Node {
     /// The cluster that it is a node of, once it is one.
     pub fn cluster(&self) -> Option<String> {
         self.facts().as_ref().map(|facts| facts.cluster.clone())
-    }
-
-    /// The number of peers that refuse this node's calls, and the number of all peers.
-    pub(crate) async fn refusing_peers(&self) -> (usize, usize) {
-        let ask = |peer| async move {
-            let link = self.directory.link(peer, Service::Cluster).ok()?;
-            runtime::timeout(&*self.runtime.clock, CLOSE, exchange(&*link, Vec::new())).await?.err()
-        };
-        let errors =
-            futures::future::join_all(self.directory.addresses().into_keys().map(ask)).await;
-        let is_refusal = |error: &&LinkError| matches!(error, LinkError::Refused(Refusal::Banned));
-        (errors.iter().flatten().filter(is_refusal).count(), errors.len())
     }
 
     /// The way to the replicas of other nodes.
@@ -298,6 +288,7 @@ impl Node {
         *self.listener.lock().await = Some(listener);
         self.gossip(facts.node)?;
         facts.reached(&self.reach);
+        facts.set_own_certificate(identity.validity());
         self.home.write_facts(&facts)?;
         *self.facts() = Some(facts);
         Ok(())
@@ -340,6 +331,19 @@ impl Node {
         if let Some(listener) = self.listener.lock().await.take() {
             listener.close(CLOSE).await;
         }
+    }
+
+    /// Changes `node.json`, and writes it if that changed anything.
+    fn change_facts(&self, change: impl FnOnce(&mut Facts)) -> anyhow::Result<()> {
+        let Some(before) = self.facts().clone() else { return Ok(()) };
+        let mut after = before.clone();
+        change(&mut after);
+        if after != before {
+            // The disk may hang, so the lock is not held. Only the worker `cluster-watch` writes.
+            self.home.write_facts(&after)?;
+            *self.facts() = Some(after);
+        }
+        Ok(())
     }
 
     fn facts(&self) -> std::sync::MutexGuard<'_, Option<Facts>> {

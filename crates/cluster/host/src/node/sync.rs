@@ -9,10 +9,8 @@ use std::time::Duration;
 use erasure::Geometry;
 use kv::Kv;
 use membership::Records;
-use membership::authority::{self, AuthorityError};
 use membership::nodes::{self, Node as Recorded, Role};
-use membership::tokens::CERTIFICATE_LIFE;
-use net::{Deadlines, RemoteTransport, RouteTable, Routes, Service, ShardTransport};
+use net::{Deadlines, NodeAddress, RemoteTransport, RouteTable, Routes, Service, ShardTransport};
 use objects::{ClassError, Engine};
 use placement::{FailureDomains, Layout};
 use runtime::{Progress, Worker};
@@ -20,6 +18,7 @@ use tenancy::Keychain;
 use types::{ClusterId, NodeId, Revision, StorageClass, UnixMillis};
 
 use super::Node;
+use super::certificate::Renewal;
 use crate::metadata::{Keeper, site_of, wanted};
 use crate::records::read_layout;
 
@@ -138,16 +137,13 @@ pub struct SyncWorker {
     engine: Engine,
     kv: Arc<dyn Kv>,
     records: Records,
-    /// What opens the cluster's authority.
-    keychain: Keychain,
+    renewal: Renewal,
     sweeps: Sweeps,
     layout: Option<Revision>,
     /// Of the directory, when the ways to the drives were laid.
     routed: u64,
     /// The store's revision before the last complete look.
     looked: Option<Revision>,
-    /// When this node wants another certificate, once its present one was read.
-    renew_at: Option<UnixMillis>,
 }
 
 impl SyncWorker {
@@ -160,8 +156,24 @@ impl SyncWorker {
         keychain: Keychain,
         sweeps: Sweeps,
     ) -> Self {
-        let (layout, routed, looked, renew_at) = (None, 0, None, None);
-        Self { followed, engine, kv, records, keychain, sweeps, layout, routed, looked, renew_at }
+        let renewal = Renewal {
+            id: followed.id,
+            cluster: followed.cluster,
+            records: records.clone(),
+            keychain,
+            recorded_end: None,
+        };
+        Self {
+            followed,
+            engine,
+            kv,
+            records,
+            renewal,
+            sweeps,
+            layout: None,
+            routed: 0,
+            looked: None,
+        }
     }
 
     async fn look(&mut self) -> anyhow::Result<()> {
@@ -172,7 +184,7 @@ impl SyncWorker {
             self.follow_records().await?;
             self.looked = revision;
         }
-        self.renew().await
+        self.renewal.step(&self.followed.node).await
     }
 
     /// Reads all nodes and the layout, which grow with the cluster.
@@ -228,16 +240,21 @@ impl SyncWorker {
         let nodes = nodes::list(&self.records).await?;
         for other in &nodes {
             match other.facts.addresses.first().cloned() {
-                _ if other.id == self.followed.id => {}
+                _ if other.id == self.followed.id => {
+                    self.renewal.recorded_end = other.certificate_ends
+                }
                 Some(address) if other.state.is_trusted() => {
                     addresses.insert(other.id, address);
                 }
                 _ => drop(shut_out.insert(other.id)),
             }
         }
+        let certificate_ends = certificate_ends(node, &nodes, &addresses);
+        // First, because peers are judged for good once the directory has the records' list.
+        node.directory.set_certificate_ends(certificate_ends.clone());
         node.directory.replace(addresses, Some(shut_out));
         let version = node.directory.version();
-        if std::mem::replace(&mut self.routed, version) == version {
+        if self.routed == version {
             return Ok(nodes);
         }
         self.layout = None;
@@ -247,45 +264,32 @@ impl SyncWorker {
         if let Some(client) = node.client.get() {
             client.set_nodes(ids);
         }
-        let changed = node.facts().as_mut().filter(|facts| facts.peers != urls).map(|facts| {
+        let stored = node.change_facts(|facts| {
             facts.peers = urls;
-            facts.clone()
+            facts.certificate_ends = certificate_ends;
         });
-        // The disk may hang, so the lock is released first.
-        if let Some(facts) = changed {
-            node.home.write_facts(&facts)?;
+        // The routes must follow the cluster even while no disk takes the file.
+        if let Err(error) = stored {
+            tracing::warn!("the list of peers for the next start is not stored: {error:#}");
         }
+        self.routed = version;
         Ok(nodes)
     }
+}
 
-    /// Takes a new certificate when two thirds of the old one's life are over.
-    async fn renew(&mut self) -> anyhow::Result<()> {
-        let node = &self.followed.node;
-        let now = node.runtime.clock.now();
-        if self.renew_at.is_some_and(|renew_at| now < renew_at) {
-            return Ok(());
-        }
-        let (Some((_, identity)), Some(tls)) = (node.home.read()?, node.directory.tls()) else {
-            return Ok(());
-        };
-        self.renew_at = Some(identity.renew_at());
-        if now < identity.renew_at() {
-            return Ok(());
-        }
-        let authority = authority::load(&self.records, &self.keychain, self.followed.cluster).await;
-        let authority = match authority {
-            // It comes when the keyring does.
-            Err(AuthorityError::Sealed) | Ok(None) => return Ok(()),
-            Ok(Some(authority)) => authority,
-            Err(error) => return Err(error.into()),
-        };
-        let identity = authority.issue(self.followed.id, CERTIFICATE_LIFE, now)?;
-        tls.renew(&identity)?;
-        node.home.write_identity(&identity)?;
-        self.renew_at = Some(identity.renew_at());
-        tracing::info!("the certificate of this node was renewed");
-        Ok(())
-    }
+/// The end of the newest certificate of each of `peers`. Where release 0.3 has dropped it from a record, the last one stays.
+fn certificate_ends(
+    node: &Node,
+    recorded: &[Recorded],
+    peers: &BTreeMap<NodeId, NodeAddress>,
+) -> BTreeMap<NodeId, UnixMillis> {
+    let last =
+        node.facts().as_ref().map(|facts| facts.certificate_ends.clone()).unwrap_or_default();
+    let with_end = |peer: &Recorded| {
+        let ends = peer.certificate_ends.or_else(|| last.get(&peer.id).copied())?;
+        Some((peer.id, ends))
+    };
+    recorded.iter().filter(|peer| peers.contains_key(&peer.id)).filter_map(with_end).collect()
 }
 
 #[async_trait::async_trait]

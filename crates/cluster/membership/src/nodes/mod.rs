@@ -32,6 +32,10 @@ pub struct Node {
     /// Since when, by the clock of the node that recorded it; for people.
     #[serde(rename = "since_ms")]
     pub since: UnixMillis,
+    /// The end of its newest certificate; its peers refuse an older one that has expired. A node of release 0.3 records
+    /// none, and drops the field when it changes the record.
+    #[serde(rename = "certificate_ends_ms", default, skip_serializing_if = "Option::is_none")]
+    pub certificate_ends: Option<UnixMillis>,
 }
 
 /// What people want of a node.
@@ -221,7 +225,14 @@ pub(crate) async fn admit(
         return Err(NodeError::Taken { id, name: facts.name, state });
     }
     let (facts, since) = (facts.clone(), records.now());
-    let node = Node { v: control::FORMAT_VERSION, id, facts, state: NodeState::Joining, since };
+    let node = Node {
+        v: control::FORMAT_VERSION,
+        id,
+        facts,
+        state: NodeState::Joining,
+        since,
+        certificate_ends: None,
+    };
     control::put(batch, key, None, &node)?;
     Ok(node)
 }
@@ -234,6 +245,19 @@ pub(crate) async fn admit(
 pub async fn describe(records: &Records, id: NodeId, facts: NodeFacts) -> Result<Node, NodeError> {
     facts.check()?;
     change(records, id, Change::Facts(facts)).await
+}
+
+/// Records the end of the certificate that a node has stored and shows, if that is new.
+///
+/// # Errors
+/// [`NodeError::Unknown`], and those of the store.
+#[runtime::boxed]
+pub async fn record_certificate(
+    records: &Records,
+    id: NodeId,
+    ends: UnixMillis,
+) -> Result<Node, NodeError> {
+    change(records, id, Change::CertificateEnds(ends)).await
 }
 
 /// Lets a node serve: one that joins, or that was draining, disabled or banned.
@@ -285,6 +309,7 @@ pub async fn remove(records: &Records, id: NodeId, forced: bool) -> Result<Node,
 /// What is to be changed about a node.
 enum Change {
     Facts(NodeFacts),
+    CertificateEnds(UnixMillis),
     /// `forced`: it may go although its drives are in the layout.
     State {
         to: NodeState,
@@ -309,6 +334,7 @@ async fn change(records: &Records, id: NodeId, change: Change) -> Result<Node, N
                 understands(records, facts, &mut batch).await?;
                 new.facts = facts.clone();
             }
+            Change::CertificateEnds(ends) => new.certificate_ends = Some(*ends),
             Change::State { to, .. } if *to == old.state => {}
             Change::State { to, forced } => {
                 permit(records, &old, *to, *forced, &mut batch).await?;

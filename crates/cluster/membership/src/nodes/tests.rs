@@ -142,7 +142,14 @@ async fn what_a_node_says_is_checked_and_kept() {
 #[test]
 fn the_stored_form_is_golden() {
     let id = NodeId::new(5);
-    let node = Node { v: 1, id, facts: facts(id), state: Active, since: UnixMillis(7) };
+    let node = Node {
+        v: 1,
+        id,
+        facts: facts(id),
+        state: Active,
+        since: UnixMillis(7),
+        certificate_ends: None,
+    };
     let text = concat!(
         r#"{"v":1,"id":"0000000000000005","name":"host-5","addresses":["quic://10.0.0.5:9995"],"zone":"rack-1","#,
         r#""roles":["gateway","data","control","metadata"],"speaks":1,"state":"active","since_ms":7}"#
