@@ -45,7 +45,7 @@ pub(crate) struct BackupArgs {
     /// S3 bucket for scheduled metadata backups.
     ///
     /// Use `https://HOST[:PORT]/BUCKET[/PREFIX]`. The backups are encrypted under the keyring.
-    #[arg(long, value_name = "URL", env = "UNDERCROFT_BACKUP_TO", hide_env_values = true)]
+    #[arg(long, value_name = "URL", env = "UNDERCROFT_BACKUP_TO")]
     backup_to: Option<String>,
     /// File with the key for --backup-to, as ID:SECRET. [default: the key of the AWS CLI]
     #[arg(long, value_name = "FILE", env = "UNDERCROFT_BACKUP_KEY_FILE")]

@@ -7,7 +7,7 @@ use crate::keys::started;
 /// The most servers that a script runs at once.
 const PORTS: usize = 4;
 
-fn pass(script: &str, classes: &[&str]) {
+pub(crate) fn pass(script: &str, classes: &[&str]) {
     // A client takes its environment from a server.
     let scratch = Scratch::new();
     let server = started(&Launch::light(&scratch).arg("--nodes=1"));
