@@ -137,7 +137,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Scheduled backups of {{ $labels.job }} fail or are overdue."
-          description: Run undercroft status on the machines with --backup-dir for the cause.
+          description: Run undercroft status on the machines that report it for the cause.
       - alert: UndercroftReportFailing
         expr: max by (namespace, job) (undercroft_reports_failing) > 0
         for: 15m
