@@ -81,7 +81,8 @@ fn a_cluster_moves_to_mongodb_under_load_outlives_a_shard_and_moves_back() {
     let health = await_health(&servers[1], |health| {
         health["problems"].to_string().contains("shard shard0 does not answer")
     });
-    assert_ne!(health["status"], "healthy");
+    assert_eq!(health["status"], "unhealthy");
+    assert_eq!(health["drives_may_be_lost_now"], 0);
     mongo.restart_shard(0);
     servers.iter().for_each(|server| drop(await_status(server, "healthy")));
     assert_verifies(&machines[2]);

@@ -1,5 +1,7 @@
 //! Judging a report: healthy, degraded or unhealthy, and why in words. Pure.
 
+use std::collections::BTreeMap;
+
 use net::DriveState;
 use placement::Tolerance;
 use runtime::Activity;
@@ -49,7 +51,7 @@ pub fn assess(report: &Report) -> Assessment {
         problems.insert(0, "the metadata store does not answer".to_owned());
     }
     problems.extend(metadata_problems(report));
-    let (worker_problems, mut notes) = workers(&report.workers);
+    let (worker_problems, mut notes) = workers(&report.workers, &report.metadata);
     notes.extend(report.notes.iter().cloned());
     if !report.metadata.members.is_empty()
         && report.drives().count() < report.metadata.wanted as usize
@@ -66,7 +68,7 @@ pub fn assess(report: &Report) -> Assessment {
     problems.extend(report.keyring.problem(of_keyring < of_records));
     let unreadable = report.redundancy.unreadable_objects > 0 || report.keyring.blocks_objects;
     let broken =
-        unreadable || up == 0 || !report.metadata.available || report.metadata.refuses_writes;
+        unreadable || up == 0 || !report.metadata.is_readable() || report.metadata.refuses_writes;
     let status = match (broken, problems.is_empty()) {
         (true, _) => Status::Unhealthy,
         (false, false) => Status::Degraded,
@@ -91,18 +93,26 @@ const NO_MAJORITY: &str = "the metadata needs most of its replicas: bring back t
 /// While this one rests, nothing that was lost is made again.
 const REPAIR: &str = "repair";
 
-/// Problems and notes.
-fn workers(workers: &WorkerReports) -> (Vec<String>, Vec<String>) {
+/// Problems and notes. Workers that fail for one reason share a note.
+fn workers(workers: &WorkerReports, metadata: &MetadataReport) -> (Vec<String>, Vec<String>) {
     let (mut problems, mut notes) = (Vec::new(), Vec::new());
+    let mut failing: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (name, state) in workers {
         if state.paused {
             let text = format!("worker {name} is paused: POST /workers/{name}/resume");
             if *name == REPAIR { problems.push(text) } else { notes.push(text) }
         }
         if let (Activity::Failed(_), Some((_, error))) = (state.activity, &state.last_error) {
-            notes.push(format!("worker {name} fails and is tried again: {error}"));
+            // Each worker words an outage of the metadata in its own way, and a problem already names the cause.
+            let is_outage = !metadata.is_readable() && error.contains("metadata");
+            let reason = if is_outage { "the metadata cannot be read" } else { error };
+            failing.entry(reason).or_default().push(name);
         }
     }
+    notes.extend(failing.into_iter().map(|(reason, names)| match names[..] {
+        [name] => format!("worker {name} fails and is tried again: {reason}"),
+        _ => format!("workers {} fail and are tried again: {reason}", names.join(", ")),
+    }));
     (problems, notes)
 }
 
@@ -452,6 +462,48 @@ mod tests {
         let assessment = assess(&report);
         assert_eq!(assessment.status, Status::Degraded);
         assert_eq!(assessment.problems, ["worker repair is paused: POST /workers/repair/resume"]);
+    }
+
+    #[test]
+    fn a_silent_shard_of_the_metadata_is_unhealthy_if_it_holds_records() {
+        let mut report = report(&[DriveState::Up; 5], 2);
+        let silent =
+            kv::ShardStatus { trouble: Some("no answer".to_owned()), ..Default::default() };
+        report.metadata.shards = vec![kv::ShardStatus::default(), silent];
+        report.metadata.trouble = Some("a shard does not answer".to_owned());
+        assert_eq!(assess(&report).status, Status::Degraded);
+        report.metadata.shards[1].slices = vec![3, 4];
+        let judged = assess(&report);
+        assert_eq!((judged.status, judged.may_be_lost), (Status::Unhealthy, Tolerance::default()));
+        assert!(readiness(&report).serves, "the other slices are served");
+    }
+
+    #[test]
+    fn an_outage_of_the_metadata_is_one_note_for_all_workers() {
+        let mut report = report(&[DriveState::Up; 5], 2);
+        report.metadata.available = false;
+        for (name, error) in [
+            ("jobs", "the metadata store is unavailable: connection refused"),
+            ("scrub", "no drive"),
+            ("sweep", "cannot list: the metadata store is unavailable: timed out"),
+        ] {
+            report.workers.insert(name, worker(Activity::Failed(Duration::ZERO), Some(error)));
+        }
+        let notes = [
+            "worker scrub fails and is tried again: no drive",
+            "workers jobs, sweep fail and are tried again: the metadata cannot be read",
+        ];
+        assert_eq!(assess(&report).notes, notes);
+    }
+
+    #[test]
+    fn the_upgrade_guide_quotes_the_problem_that_blobs_of_an_older_release_cause() {
+        const QUOTE: &str = "would not survive the loss of one machine until rebalancing";
+        let mut report = cluster(3, 4);
+        report.redundancy.exposure[0].by_default = 3;
+        let problems = assess(&report).problems;
+        assert!(matches!(&problems[..], [only] if only.contains(QUOTE)), "{problems:?}");
+        assert!(include_str!("../../../../../docs/operate/upgrade.md").contains(QUOTE));
     }
 
     #[test]

@@ -231,6 +231,13 @@ impl MetadataReport {
         voters == 0 || up > voters / 2
     }
 
+    /// Whether all records can be read: it answers, and so does each shard that holds some.
+    pub fn is_readable(&self) -> bool {
+        let is_missed =
+            |shard: &kv::ShardStatus| shard.trouble.is_some() && !shard.slices.is_empty();
+        self.available && !self.shards.iter().any(is_missed)
+    }
+
     /// Replicas that count for a majority, and those of them that answer.
     fn voters(&self) -> (u32, u32) {
         let count = |is: fn(&MemberReport) -> bool| {

@@ -40,7 +40,7 @@ impl Report {
 
     /// The further losses that data and metadata tolerate.
     pub(super) fn records_tolerance(&self) -> Tolerance {
-        match self.metadata.available {
+        match self.metadata.is_readable() {
             true => self.redundancy.tolerance().and(self.metadata_tolerance()),
             false => Tolerance::default(),
         }
