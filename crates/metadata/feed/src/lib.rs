@@ -18,6 +18,7 @@ mod lane;
 mod log;
 mod parking;
 mod records;
+mod restores;
 mod schedule;
 mod sink;
 mod store;
@@ -34,8 +35,9 @@ pub use log::{Feed, FeedCursor, FeedEntry, KEY_KIND};
 pub use parking::{ParkedEntry, ParkedStatus, ParkedWork, ParkingClass};
 pub use records::{
     ConsumerFailure, ConsumerState, FeedGap, FeedRecord, FeedRescan, FeedSubscription,
-    RefusedEntries, mark_restore, read_epoch,
+    RefusedEntries,
 };
+pub use restores::{LostSpan, mark_restore, read_epoch, read_lost_spans};
 pub use sink::{ConsumerKind, DeliveryOutcome, FeedSink, ScanStep};
 pub use store::{ConsumerStatus, FeedStore};
 pub use tuning::FeedTuning;

@@ -272,33 +272,3 @@ impl Feed {
 pub(crate) fn news_key() -> Result<Key, KvError> {
     Ok(control::FEED_NEWS.key(&[])?)
 }
-
-/// `/feed-epoch`.
-#[derive(Serialize, Deserialize)]
-struct FeedEpoch {
-    v: u32,
-    epoch: u64,
-}
-
-/// The epoch for [`FeedCursor::sequencer`].
-///
-/// # Errors
-/// Those of the store.
-#[runtime::boxed]
-pub async fn read_epoch(kv: &dyn Kv) -> Result<u64, KvError> {
-    let found = control::read::<FeedEpoch>(kv, &control::FEED_EPOCH.key(&[])?).await?;
-    Ok(found.map_or(0, |(record, _)| record.epoch))
-}
-
-/// Adds a new epoch to `batch`. A restored store repeats revisions, and two restores of one backup repeat its epoch, so
-/// the new one is the time in seconds.
-///
-/// # Errors
-/// Those of the store.
-#[runtime::boxed]
-pub async fn mark_restore(kv: &dyn Kv, batch: &mut Batch, now: UnixMillis) -> Result<(), KvError> {
-    let epoch = now.seconds().max(read_epoch(kv).await? + 1);
-    let record = control::encode(&FeedEpoch { v: FORMAT_VERSION, epoch })?;
-    batch.put(control::FEED_EPOCH.key(&[])?, record);
-    Ok(())
-}

@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use tables::engine::{LogEntry, TableHandle};
 use types::{Revision, UnixMillis, hex};
 
-use crate::error::BackupError;
+use crate::error::{BackupError, LOST_HISTORY};
 use crate::transfer::Transfer;
 use crate::{TableBackups, segment};
 
@@ -49,6 +49,13 @@ struct LogPart {
     has_more: bool,
 }
 
+impl LogPart {
+    /// The first commit that is later than `time`.
+    fn first_after(&self, time: UnixMillis) -> Option<Revision> {
+        self.entries.iter().find(|entry| entry.at > time).map(|entry| entry.revision)
+    }
+}
+
 impl CutReader {
     fn advance_past(&mut self, part: &LogPart) {
         self.next = part.entries.last().map(|last| Revision(last.revision.0 + 1)).or(self.next);
@@ -56,9 +63,9 @@ impl CutReader {
 
     /// Advances to the first commit that is later than `time`. That commit, or the end of the log, fixes the cut.
     fn search(&mut self, part: &LogPart, time: UnixMillis) {
-        let first_late = part.entries.iter().find(|entry| entry.at > time);
+        let first_late = part.first_after(time);
         match first_late {
-            Some(entry) => self.next = Some(entry.revision),
+            Some(revision) => self.next = Some(revision),
             None => self.advance_past(part),
         }
         if first_late.is_some() || !part.has_more {
@@ -123,7 +130,32 @@ impl TableBackups {
                 return Ok(());
             }
         }
-        cut.search(&self.read_log_part(table, from).await?, time);
+        let part = self.read_log_part(table, from).await?;
+        cut.search(&part, time);
+        if cut.time.is_none() {
+            self.refuse_unproven(time, part.first_after(time)).await?;
+        }
+        Ok(())
+    }
+
+    /// Fails if a restore of the metadata without a date may have undone writes before `time`. The proof that it has
+    /// not is a later write, `first_late`, that it has kept.
+    async fn refuse_unproven(
+        &self,
+        time: UnixMillis,
+        first_late: Option<Revision>,
+    ) -> Result<(), BackupError> {
+        for span in feed::read_lost_spans(&*self.kv).await? {
+            let is_proven = first_late.is_some_and(|revision| revision <= span.kept);
+            if span.from_ms.is_none() && time < span.until_ms && !is_proven {
+                let cause = format!(
+                    "the cluster's metadata was set back on {}, which may have undone writes before the requested \
+                     time. Any time from then until the table's next write gives its last state that was kept",
+                    span.until_ms.to_rfc3339_millis().unwrap_or_default()
+                );
+                return Err(BackupError::Failed(LOST_HISTORY, cause));
+            }
+        }
         Ok(())
     }
 

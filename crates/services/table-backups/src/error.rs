@@ -9,6 +9,8 @@ use types::{ErrorKind, UnixMillis};
 pub(crate) const ACCESS_DENIED: &str = "S3AccessDenied";
 /// The code of an import that would read only a part of an export.
 pub(crate) const INCOMPLETE_EXPORT: &str = "IncompleteExport";
+/// The code of a transfer whose time a restore of the metadata may have undone.
+pub(crate) const LOST_HISTORY: &str = "LostHistory";
 /// The code of a transfer that met damaged data.
 pub(crate) const DATA_CORRUPTED: &str = "DataCorrupted";
 /// The code of a transfer that failed by another fault of the cluster.
@@ -31,6 +33,14 @@ pub enum BackupError {
     /// The time lies before this earliest one, or in the future.
     #[error("The time is not within the table's restorable window.")]
     OutsideWindow(UnixMillis),
+    /// The time lies between a backup of the metadata and its restore.
+    #[error("A restore of the cluster's metadata has undone the table's history at that time.")]
+    LostSpan {
+        /// The date of the backup.
+        from: UnixMillis,
+        /// The time of the restore.
+        until: UnixMillis,
+    },
     /// The tenant has the most transfers under way.
     #[error(
         "A tenant runs up to 50 backups, restores, exports and imports at once. Try again later."

@@ -115,6 +115,17 @@ impl TableBackups {
         Ok(())
     }
 
+    /// Refuses a time between a backup of the metadata and its restore. The log would give the backup's items for it.
+    async fn refuse_lost_time(&self, time: Option<UnixMillis>) -> Result<(), BackupError> {
+        let Some(time) = time else { return Ok(()) };
+        for span in feed::read_lost_spans(&*self.kv).await? {
+            if let Some(from) = span.from_ms.filter(|from| *from < time && time < span.until_ms) {
+                return Err(BackupError::LostSpan { from, until: span.until_ms });
+            }
+        }
+        Ok(())
+    }
+
     /// The id of a new transfer, that of its cut, and the time.
     fn new_ids(&self) -> (String, u64, UnixMillis) {
         let now = self.runtime.clock.now();
@@ -293,6 +304,7 @@ impl TableBackups {
                 .await?);
             }
         };
+        self.refuse_lost_time(time).await?;
         let table = proof.resource().name.to_string();
         target.settings.origin =
             Some(TableOrigin { table, backup: None, at_ms: time.unwrap_or(now) });
@@ -346,6 +358,7 @@ impl TableBackups {
             return if earlier.kind == kind { Ok(earlier) } else { Err(BackupError::TokenReused) };
         }
         self.admit(proof.resource().owner).await?;
+        self.refuse_lost_time(time).await?;
         let files = Growth { bytes: UNKNOWN_BYTES, objects: EXPORT_MIN_OBJECTS };
         self.objects.check_room(&bucket, files).await?;
         let (id, cut, now) = self.new_ids();

@@ -17,6 +17,8 @@ use crate::wire::stream::{Iterator, Named, position, shard};
 
 /// Tolerance for a `Timestamp` in the future, in milliseconds, since clocks differ.
 const AHEAD_MAX_MS: u64 = 1000;
+const NO_SUCH_RECORD: &str = "The record with this sequence number has expired, or a restore of the cluster has undone \
+     it. TRIM_HORIZON gives all records that the shard has.";
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -136,6 +138,9 @@ async fn resumed(
     match can_resume.map_err(refused)? {
         true if has_read => Ok(at.next()),
         true => Ok(at),
-        false => Err(refused(StreamError::Trimmed)),
+        false => {
+            let told = format!("{} {NO_SUCH_RECORD}", StreamError::Trimmed);
+            Err(ApiError::new(Code::TrimmedData, told))
+        }
     }
 }

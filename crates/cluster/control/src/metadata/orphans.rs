@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use host::cluster::on_thread;
+use host::cluster::{RECOVERY_HOLD, is_recovering, on_thread};
 use host::records::commit_alone;
 use kv::{Batch, Kv};
 use object_records::Record as _;
@@ -15,7 +15,7 @@ use objects::{Audit, Tally};
 use runtime::Runtime;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
-use types::{DriveId, Revision, SessionId};
+use types::{DriveId, Revision, SessionId, UnixMillis};
 
 use super::error::{MetadataError, Outcome as _};
 use super::{ShardSearch, with_stopped};
@@ -101,7 +101,18 @@ pub struct OrphansReleased {
     pub settled: usize,
 }
 
-/// Stops the collection of orphans in a running or stopped store.
+/// How a stopped store came to an older state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SetBack {
+    /// It was restored from a backup of this date.
+    Backup(UnixMillis),
+    /// It was rebuilt from one replica.
+    Replica,
+    /// The operator put back a copy of its files or of its database.
+    OtherMeans,
+}
+
+/// Stops the collection of orphans. A stopped store counts as set back; a running one only searches its drives again.
 ///
 /// # Errors
 /// When the store cannot be changed.
@@ -113,7 +124,7 @@ pub async fn keep_orphans(
         Some(kept) => Ok(kept),
         None => {
             with_stopped(place, async |store| {
-                keep(&store.kv(), request.reason, false, &place.runtime).await
+                keep(&store.kv(), request.reason, Some(SetBack::OtherMeans), &place.runtime).await
             })
             .await
         }
@@ -149,7 +160,7 @@ impl Operation for KeepOrphans {
     type Error = MetadataError;
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
-        keep(&control.kv, self.reason, false, &control.runtime).await
+        keep(&control.kv, self.reason, None, &control.runtime).await
     }
 }
 
@@ -176,17 +187,24 @@ impl Operation for ReleaseOrphans {
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
         let settled = control.engine.settle_strays_of(&self.sessions).await;
         settled.or_outcome("reconciling did not finish; run it again")?;
+        if is_recovering(&*control.kv).await? {
+            let removed = control.engine.remove_hold(RECOVERY_HOLD).await;
+            removed.or_outcome("reconciling did not finish; run it again")?;
+        }
         Ok(OrphansReleased { settled: self.sessions.len() })
     }
 }
 
 /// Stops the collection of orphans, and begins a search for moved shards. A restore also ends all writer sessions.
-pub(super) async fn keep(
+///
+/// Every procedure that sets the metadata back ends here, so this commit tells all features about it.
+pub(crate) async fn keep(
     kv: &Arc<dyn Kv>,
     reason: String,
-    is_restore: bool,
+    set_back: Option<SetBack>,
     runtime: &Runtime,
 ) -> Result<OrphansKept, MetadataError> {
+    let is_restore = matches!(set_back, Some(SetBack::Backup(_) | SetBack::Replica));
     let found = kv.get(&hold::switch_key()).await?;
     let former = found.as_ref().and_then(|found| Switch::decode(&found.value).ok()?.adoption);
     let mut adoption = former.unwrap_or_default();
@@ -207,11 +225,31 @@ pub(super) async fn keep(
     let mut batch = Batch::default();
     batch.unchanged(hold::switch_key(), found.map(|found| found.revision));
     batch.put(hold::switch_key(), switch.encode());
-    if is_restore && tenancy::formats::is_format_3(&**kv).await? {
-        feed::mark_restore(&**kv, &mut batch, runtime.clock.now()).await?;
+    if let Some(set_back) = set_back {
+        announce(&**kv, &mut batch, set_back, runtime.clock.now()).await?;
     }
     let revision = commit_alone(kv.clone(), runtime.clone(), batch).await?;
     Ok(OrphansKept { orphan_collection: OrphanCollection::Off, revision })
+}
+
+/// Makes `batch` jump over the revisions of the lost history, and record the restore.
+async fn announce(
+    kv: &dyn Kv,
+    batch: &mut Batch,
+    set_back: SetBack,
+    now: UnixMillis,
+) -> Result<(), MetadataError> {
+    let kept = kv.revision().await?;
+    batch.jump_above(kv::jump::above_lost_history(kept, now));
+    // An older format has no feature that reads the record, and its programs refuse it.
+    if tenancy::formats::is_format_3(kv).await? {
+        let from_ms = match set_back {
+            SetBack::Backup(made_at) => Some(made_at),
+            SetBack::Replica | SetBack::OtherMeans => None,
+        };
+        feed::mark_restore(kv, batch, feed::LostSpan { kept, from_ms, until_ms: now }).await?;
+    }
+    Ok(())
 }
 
 /// An unreadable record keeps orphans, too.

@@ -289,6 +289,20 @@ impl TestBed {
         self.backups.restore(source, self.target(target).await).await
     }
 
+    pub(super) async fn restore_to(
+        &self,
+        source: &str,
+        time: UnixMillis,
+        target: &str,
+    ) -> Result<Description, BackupError> {
+        let source = RestoreSource::Time(self.may(source).await, Some(time));
+        self.backups.restore(source, self.target(target).await).await
+    }
+
+    pub(super) async fn put_item(&self, table: &str, id: &str) {
+        self.backups.tables.put_item(self.may(table).await, item(id), None).await.unwrap();
+    }
+
     pub(super) async fn export(&self, table: &str, prefix: &str) -> Transfer {
         let bucket = self.bucket().await.unwrap();
         let author = self.author().await;

@@ -182,6 +182,9 @@ pub(in crate::ops) async fn export(call: &Call, request: Request) -> ApiResult<V
     let export = begun.map_err(|error| match error {
         BackupError::TokenReused => ApiError::new(Code::ExportConflict, error),
         BackupError::OutsideWindow(_) => ApiError::new(Code::ExportTime, error),
+        BackupError::LostSpan { from, until } => {
+            ApiError::new(Code::ExportTime, super::lost_span(&error, from, until))
+        }
         other => refusal(other, &table),
     })?;
     write(&json!({ "ExportDescription": describe(call, &export) }))

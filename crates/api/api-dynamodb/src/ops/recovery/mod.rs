@@ -43,6 +43,12 @@ fn seconds(at: UnixMillis) -> f64 {
     at.0 as f64 / 1000.0
 }
 
+/// The message of a refusal for a time between `from` and `until`.
+fn lost_span(error: &BackupError, from: UnixMillis, until: UnixMillis) -> String {
+    let last_kept = from.to_rfc3339_seconds().unwrap_or_default();
+    format!("{error} Choose a time up to {last_kept}, or from {} on.", date(until))
+}
+
 /// The first whole second that is not before `at`.
 fn date(at: UnixMillis) -> String {
     UnixMillis(at.0.saturating_add(999)).to_rfc3339_seconds().unwrap_or_default()
@@ -168,6 +174,9 @@ pub(super) fn refusal(error: BackupError, table: &NamedTable) -> ApiError {
             Code::RestoreTime,
             format!("{error} That reaches from {} until now.", date(earliest)),
         ),
+        BackupError::LostSpan { from, until } => {
+            ApiError::new(Code::RestoreTime, lost_span(&error, from, until))
+        }
         BackupError::TooMany => ApiError::new(Code::LimitExceeded, error),
         BackupError::NotFinalized | BackupError::TokenReused | BackupError::Failed(..) => {
             ApiError::invalid(error)
