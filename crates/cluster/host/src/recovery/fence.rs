@@ -195,7 +195,7 @@ impl RestoreFence {
         let (peers, restore) = (self.standings.peers.borrow(), &mut note.restore);
         let mut fenced = BTreeMap::from([(note.node, &note.former)]);
         for (peer, standing) in peers.iter() {
-            for (id, url) in &standing.machines {
+            for (id, url) in standing.machines.iter().filter(|(id, _)| !restore.lost.contains(id)) {
                 restore.machines.entry(*id).or_insert_with(|| url.clone());
             }
             let follows = |it: &&RestoreNote| {

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use futures::future::join_all;
+use kv::{Kv, KvError, control};
+use membership::nodes::{Node, NodeState};
 use runtime::Runtime;
 use runtime::disk::Disk;
 use types::NodeId;
@@ -31,6 +33,33 @@ pub struct RestoreOrigin {
     previous: Option<RestoreNote>,
     lost: BTreeSet<NodeId>,
     former: FormerMetadata,
+}
+
+/// The machines that the restored records in `kv` know as removed. The machines' own files learn that only later.
+///
+/// # Errors
+/// Those of the store.
+#[runtime::boxed]
+pub async fn removed_machines(kv: &dyn Kv) -> Result<BTreeSet<NodeId>, KvError> {
+    let nodes = control::read_all::<Node>(kv, control::NODE).await?;
+    let removed = nodes.into_iter().filter(|(node, _)| node.state == NodeState::Removed);
+    Ok(removed.map(|(node, _)| node.id).collect())
+}
+
+/// Those of the `machines` at whose URL a server answers, each with its id and URL.
+#[runtime::boxed]
+pub async fn answering_machines(
+    machines: BTreeMap<NodeId, String>,
+    runtime: &Runtime,
+) -> Vec<String> {
+    // Every release answers an empty request to join, and that needs no certificate, which may be sealed.
+    let probe = |(id, url): (NodeId, String)| async move {
+        let link = net::unverified_join_link(url.parse().ok()?, runtime.clock.clone()).ok()?;
+        let asked = exchange(&*link, b"{}".to_vec());
+        runtime::timeout(&*runtime.clock, PROBE_PATIENCE, asked).await?.ok()?;
+        Some(format!("{id} ({url})"))
+    };
+    join_all(machines.into_iter().map(probe)).await.into_iter().flatten().collect()
 }
 
 impl RestoreOrigin {
@@ -98,15 +127,9 @@ impl RestoreOrigin {
     /// Names the machines that answered.
     #[runtime::boxed]
     pub async fn require_stopped_peers(&self, runtime: &Runtime) -> anyhow::Result<()> {
-        // Every release answers an empty request to join, and that needs no certificate, which may be sealed.
-        let probe = |(id, url): (NodeId, String)| async move {
-            let link = net::unverified_join_link(url.parse().ok()?, runtime.clock.clone()).ok()?;
-            let asked = exchange(&*link, b"{}".to_vec());
-            runtime::timeout(&*runtime.clock, PROBE_PATIENCE, asked).await?.ok()?;
-            Some(format!("{id} ({url})"))
-        };
-        let peers = self.machines.clone().into_iter().filter(|(id, _)| *id != self.node);
-        let running: Vec<String> = join_all(peers.map(probe)).await.into_iter().flatten().collect();
+        let mut peers = self.machines.clone();
+        peers.remove(&self.node);
+        let running = answering_machines(peers, runtime).await;
         ensure!(
             running.is_empty(),
             "other machines of the cluster are running: {}. Stop all machines first. Nothing was changed",
@@ -124,7 +147,7 @@ impl RestoreOrigin {
         remake.mark(&self.cluster, Engine::BeginningAgain)
     }
 
-    /// Records the restore into `engine`. It stays pending if there are other machines.
+    /// Records the restore into `engine`. It stays pending if there are other machines than the `removed` ones.
     ///
     /// # Errors
     /// When the disk fails.
@@ -132,17 +155,21 @@ impl RestoreOrigin {
         &self,
         remake: &Remake<'_>,
         engine: Engine,
+        removed: &BTreeSet<NodeId>,
         runtime: &Runtime,
     ) -> anyhow::Result<()> {
-        let is_alone = self.machines.len() == 1;
+        let mut machines = self.machines.clone();
+        machines.retain(|id, _| *id == self.node || !removed.contains(id));
+        let is_alone = machines.len() == 1;
         let restore = ClusterRestore {
             generation: self.previous.as_ref().map_or(0, |note| note.restore.generation) + 1,
             made_at_ms: runtime.clock.now(),
             origin: self.node,
             store: SharedStore::of(&engine).context("machines cannot share a single store")?,
             is_active: is_alone,
-            machines: self.machines.clone(),
-            lost: self.lost.clone(),
+            machines,
+            // A peer may still name a removed machine.
+            lost: &self.lost | removed,
             authority: self.former.authority.clone(),
         };
         let mut note = RestoreNote::after(self.previous.as_ref(), self.node, restore);
