@@ -35,7 +35,7 @@ const TAGS_AT: &str = VendorHeader::ReplicaTagsAt.name();
 const HOLD_AT: &str = VendorHeader::ReplicaHoldAt.name();
 /// A retention only grows, so the time of its change does not matter.
 const RETENTION_AT: &str = "x-minio-source-replication-retention-timestamp";
-/// Asks MinIO not to consult its own targets. This server never does. It marks the reads of replication.
+/// Asks MinIO not to consult its own targets. This server never does.
 const PROXY: &str = "x-minio-source-proxy-request";
 const REVIVE: &str = VendorHeader::ReplicaRevive.name();
 const REMOVED_AT: &str = VendorHeader::ReplicaRemovedAt.name();
@@ -199,13 +199,14 @@ pub(crate) async fn explain_absence(call: &Call, name: VersionName) -> ApiResult
     }
 }
 
-/// The headers that tell a sender where a version is from, and whether its bytes can be read. Other callers get none.
+/// The headers that tell a sender where a version is from, and whether its bytes can be read. A sender asks for
+/// them by naming its own bucket. Other callers get none.
 pub(crate) async fn report(
     call: &Call,
     name: Option<VersionName>,
 ) -> ApiResult<Vec<(&'static str, String)>> {
     let mut headers = Vec::new();
-    let Some(name) = name.filter(|_| call.headers.contains_key(PROXY)) else { return Ok(headers) };
+    let Some(name) = name.filter(|_| call.headers.contains_key(ORIGIN)) else { return Ok(headers) };
     if !call.is_permitted::<ReplicateObject>(call.object()?, KeyScope::Operation).await? {
         return Ok(headers);
     }

@@ -122,7 +122,7 @@ impl OpenLink {
 
     /// A request that reads a version.
     pub(super) fn reading(&self, method: Method, key: &str, name: VersionName) -> S3Request {
-        let request = self.request(method, key, name);
+        let request = self.with_origin(self.request(method, key, name));
         if self.keeps_ids() {
             // MinIO would otherwise ask its own targets, and this site may be one of them.
             return request.header("x-minio-source-proxy-request", "false");

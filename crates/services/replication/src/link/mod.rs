@@ -178,6 +178,14 @@ impl OpenLink {
         }
     }
 
+    /// Names this bucket to an Undercroft. It then records the sender of a write, and tells a HEAD about lost bytes.
+    fn with_origin(&self, request: S3Request) -> S3Request {
+        if self.target.kind != TargetKind::Undercroft {
+            return request;
+        }
+        request.header(ReplicaState::ORIGIN_HEADER, self.target.bucket_id.to_string())
+    }
+
     /// A request that stores a version, with its identity if the target keeps that.
     pub(crate) fn write(
         &self,
@@ -190,15 +198,12 @@ impl OpenLink {
         if !self.keeps_ids() {
             return request;
         }
-        let mut request = wire::with_identity(
+        let request = wire::with_identity(
             wire::as_replica(request, &kind.spell(version.name())),
             kind,
             version,
         );
-        if kind == TargetKind::Undercroft {
-            request =
-                request.header(ReplicaState::ORIGIN_HEADER, self.target.bucket_id.to_string());
-        }
+        let request = self.with_origin(request);
         match reason {
             SendReason::Scanned { revives: true } => request.header("x-undercroft-revive", "true"),
             _ => request,
