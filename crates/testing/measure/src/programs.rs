@@ -58,6 +58,8 @@ pub(super) enum BenchmarkProgram {
     Feeds(ScriptArgs),
     /// `undercroft mirror`, against mc and rclone.
     Mirror(ScriptArgs),
+    /// The refill of lost objects from a second site, against `undercroft mirror`.
+    Refill(ScriptArgs),
 }
 
 impl BenchmarkProgram {
@@ -76,6 +78,7 @@ impl BenchmarkProgram {
             Self::Datasets(script) => script.run(root, "datasets_bench.py"),
             Self::Feeds(script) => script.run(root, "feeds_bench.py"),
             Self::Mirror(script) => script.run(root, "mirror_bench.py"),
+            Self::Refill(script) => script.run(root, "refill_bench.py"),
         }
     }
 }
