@@ -2,7 +2,9 @@
 //!
 //! The operations themselves are in `control`. The binary adds the commands that run a server.
 
+pub mod backup_source;
 pub mod check;
+mod fetched_backup;
 pub mod help;
 pub mod machine;
 pub mod meta;
@@ -11,6 +13,7 @@ pub mod operator;
 pub mod output;
 pub mod places;
 pub mod process;
+pub mod recover;
 pub mod running;
 pub mod secret;
 mod store;

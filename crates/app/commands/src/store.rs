@@ -101,6 +101,11 @@ impl StoreArgs {
         self.resolve()
     }
 
+    /// This machine's id in the cluster file.
+    pub(crate) fn node(&self) -> Option<NodeId> {
+        self.node
+    }
+
     fn is_named(&self) -> bool {
         !self.data.is_empty()
             || [&self.meta, &self.dir, &self.config].iter().any(|path| path.is_some())

@@ -36,7 +36,7 @@ Examples:
   undercroft key create --user alice
 
 With fewer than three drives the metadata has one replica, and losing it loses every object.
-Back it up with `undercroft meta backup`.
+A new store keeps daily backups on its drives; --backup-to also sends them to S3.
 
 Use `undercroft COMMAND -h` for a summary, or --help for details. --version prints the version.
 The manual starts at docs/README.md; packages install it under /usr/share/doc/undercroft.";
@@ -51,7 +51,7 @@ pub(crate) enum Command {
     /// Run the server on this machine's drives.
     ///
     /// The first start creates a cluster, unless you use --config or --join. With fewer than three drives the metadata
-    /// has one replica, and losing it loses every object: set --backup-dir.
+    /// has one replica, and losing it loses every object that no backup names: set --backup-dir or --backup-to.
     Serve(ServeArgs),
     /// Create the cluster that a cluster file describes.
     ///
@@ -59,7 +59,7 @@ pub(crate) enum Command {
     Init(InitArgs),
     /// Add this machine to a running cluster.
     ///
-    /// Its drives must be empty. Afterwards, start it with `serve`.
+    /// Its drives must be empty, or former drives of that cluster. Afterwards, start it with `serve`.
     Join(JoinArgs),
     /// Show the cluster's health and the progress of repair.
     Status(StatusArgs),
@@ -87,6 +87,12 @@ pub(crate) enum Command {
     /// Back up, restore, verify and move metadata.
     #[command(subcommand)]
     Meta(MetaCommand),
+    /// Rebuild a lost cluster from a backup and the keyring.
+    ///
+    /// Run it with the backup on one stopped machine, whose drives may be empty or old. Start that machine, join the
+    /// others, and run it again without the backup: objects then return from old drives and replication targets.
+    /// Exits with 1 if some do not. See docs/operate/recover.md.
+    Recover(commands::recover::RecoverArgs),
     /// Print the admin token or the root access key.
     ///
     /// The server may be running or stopped.

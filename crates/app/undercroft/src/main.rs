@@ -108,6 +108,7 @@ fn run(mut command: Command, resolved: &ResolvedSettings) -> anyhow::Result<Exit
         Command::Check(args) => return Ok(check::run(args)),
         Command::Doctor(args) => return args.run(),
         Command::Meta(command) => return meta::run(command),
+        Command::Recover(args) => return args.run(),
         Command::Mirror(args) => return args.run(),
         Command::Join(args) => operator::join(args)?,
         Command::Secret(args) => args.run()?,

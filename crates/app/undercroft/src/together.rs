@@ -105,5 +105,5 @@ async fn join(disk: &Arc<dyn Disk>, known: &Path, new: &ServerConfig) -> anyhow:
             None => clock.sleep(LOOK).await,
         }
     };
-    become_node(disk, &new.meta, &token, reach, new.named.id).await.map(drop)
+    become_node(disk, &new.meta, &token, reach, new.named.id, None).await.map(drop)
 }

@@ -129,6 +129,7 @@ pub static OPERATIONS: &[Entry] = &[
     Entry::routed::<links::AddLink>(Post, "/v1/replication/{id}"),
     Entry::routed::<links::RemoveLink>(Delete, "/v1/replication/{id}"),
     Entry::routed::<links::ResyncLink>(Post, "/v1/replication/{id}/resync"),
+    Entry::routed::<links::FetchLink>(Post, "/v1/replication/{id}/fetch"),
     Entry::routed::<links::VerifyLink>(Get, "/v1/replication/{id}/verify"),
     Entry::routed::<snapshots::ListSnapshots>(Get, "/v1/buckets/{id}/snapshots"),
     Entry::routed::<snapshots::CreateSnapshot>(Post, "/v1/buckets/{id}/snapshots"),
@@ -163,6 +164,9 @@ pub static OPERATIONS: &[Entry] = &[
     Entry::local::<metadata::KeepOrphans>(),
     Entry::local::<metadata::FindOrphans>(),
     Entry::local::<metadata::ReleaseOrphans>(),
+    Entry::local::<metadata::GetRecovery>(),
+    Entry::local::<metadata::SearchDrives>(),
+    Entry::local::<metadata::ListMissing>(),
 ];
 
 #[cfg(test)]
@@ -316,7 +320,7 @@ mod tests {
                     json!({ "bucket": "x", "url": "y", "access_key_id": "a", "secret_access_key": "b" }),
                 ),
                 (
-                    "remove_replication resync_replication verify_replication",
+                    "remove_replication resync_replication verify_replication fetch_replicas",
                     json!({ "bucket": "x" }),
                 ),
                 ("show_report remove_report", json!({ "name": "x" })),

@@ -145,7 +145,9 @@ impl ClusterForming<'_> {
                     Err(why) => why,
                     Ok(token) => {
                         attempts += 1;
-                        match become_node(self.disk, self.meta, &token, self.reach, None).await {
+                        match become_node(self.disk, self.meta, &token, self.reach, None, None)
+                            .await
+                        {
                             Ok(node) => {
                                 tracing::info!(%node, cluster = %token.cluster, "joined the cluster");
                                 return Ok(());

@@ -27,3 +27,5 @@ pub mod secrets;
 mod small_file;
 mod system_files;
 pub mod watch;
+
+pub use small_file::write_path;

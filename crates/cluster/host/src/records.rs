@@ -105,6 +105,12 @@ pub struct ClusterRecord {
     pub root_account: AccountId,
     /// Every default geometry that the cluster has had. Older releases judge health by it.
     pub(crate) geometries: Vec<String>,
+    /// Set if its machines keep backups on their drives by default. Releases before 0.4 neither set nor keep it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub backs_up_on_drives: bool,
+    /// See [`crate::keyring::record_root_keys`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) sealed_root_keys: Option<String>,
 }
 
 /// That the records of a store are elsewhere now: in a store of somebody else's that was left, for it has no directory
@@ -202,6 +208,8 @@ impl Control {
             created_at_ms: self.runtime.clock.now(),
             root_account: AccountId::new(account).context("twelve digits are an account")?,
             geometries: Vec::new(),
+            backs_up_on_drives: true,
+            sealed_root_keys: None,
         };
         let mut batch = Batch::default();
         control::put(&mut batch, key(control::CLUSTER)?, None, &record)?;
@@ -356,7 +364,7 @@ pub(crate) async fn check_format(kv: &dyn Kv, speaks: u32) -> Result<(), RecordE
     if used > speaks { Err(RecordError::NewerFormat { used, speaks }) } else { Ok(()) }
 }
 
-async fn read_record(kv: &dyn Kv) -> Result<Option<(ClusterRecord, Revision)>, RecordError> {
+pub(crate) async fn read_record(kv: &dyn Kv) -> Result<Option<(ClusterRecord, Revision)>, RecordError> {
     read(kv, control::CLUSTER, "reading the cluster's record").await
 }
 
@@ -429,6 +437,8 @@ mod tests {
             created_at_ms: UnixMillis(5),
             root_account: AccountId::new(123_456_789_012).expect("twelve digits"),
             geometries: vec!["3+2".to_owned()],
+            backs_up_on_drives: false,
+            sealed_root_keys: None,
         };
         let text = r#"{"v":1,"id":"00000000000000000000000000000abc","created_at_ms":5,"root_account":"123456789012","geometries":["3+2"]}"#;
         assert_eq!(serde_json::to_string(&record).expect("JSON"), text);

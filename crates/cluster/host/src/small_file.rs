@@ -61,8 +61,11 @@ pub(crate) fn write_file(
     write_path(disk, &dir.join(name), bytes)
 }
 
-/// As [`write_file`].
-pub(crate) fn write_path(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> std::io::Result<()> {
+/// Replaces the small file at `path` durably, in one step.
+///
+/// # Errors
+/// When the disk fails.
+pub fn write_path(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> std::io::Result<()> {
     runtime::off_the_runtime(|| {
         disk.create_dir_all(parent(path))?;
         replace(disk, path, bytes, &|| true)

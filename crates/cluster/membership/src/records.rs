@@ -23,7 +23,8 @@ impl Records {
         Self { kv, runtime, writer }
     }
 
-    pub(crate) fn kv(&self) -> &dyn Kv {
+    /// The store.
+    pub fn kv(&self) -> &dyn Kv {
         &*self.kv
     }
 

@@ -24,3 +24,9 @@ fn backup_and_restore_work_as_printed() {
     soak::needs!(Python);
     follow("operate/backup-restore.md");
 }
+
+#[test]
+fn a_lost_site_is_recovered_as_printed() {
+    soak::needs!(Python);
+    follow("operate/recover.md");
+}

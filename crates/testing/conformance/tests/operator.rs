@@ -69,3 +69,9 @@ fn the_voters_keep_their_majority_when_one_of_two_dead_drives_is_removed_at_once
     soak::needs!(Python);
     play_steps("6", "remove_too_many_drives");
 }
+
+#[test]
+fn a_cluster_survives_months_switched_off_and_then_the_loss_of_every_drive() {
+    soak::needs!(Python);
+    play_steps("1,1+keyring", "switch_off_for_months,lose_every_drive");
+}

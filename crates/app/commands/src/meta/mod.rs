@@ -11,11 +11,15 @@ use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
 use control::metadata::{self, Backup, ForcePlan, KeepOrphans, RemoveHold, RestorePlan, Verify};
 use control::transport::client;
+use host::keyring::COPY;
+use host::places::META_INSIDE;
 use tenancy::Secret;
 use types::NodeId;
 
+use crate::backup_source::BackupSourceArgs;
 use crate::check::{self, CheckArgs};
 use crate::output::{WithText, print, progress};
+use crate::places::{home_paths, keyring_at};
 use crate::store::{RequestScope, StoreArgs};
 
 /// The reason that `reconcile --hold-back` records.
@@ -99,7 +103,7 @@ pub struct BackupArgs {
 /// `restore`.
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
-    /// File that `meta backup` wrote.
+    /// Backup: a file, a directory or drive with backups, or the URL of a bucket with backups.
     #[arg(
         value_name = "FILE",
         required_unless_present_any = ["force_from", "lost"],
@@ -120,6 +124,11 @@ pub struct RestoreArgs {
     /// Number of replicas to create: 1, 3 or 5. [default: as for `serve`]
     #[arg(long, value_name = "N", conflicts_with = "force_from")]
     metadata_replicas: Option<usize>,
+    /// Keyring for an encrypted backup. [default: that on the drives]
+    #[arg(long, value_name = "FILE", env = "UNDERCROFT_KEYRING")]
+    keyring: Option<PathBuf>,
+    #[command(flatten)]
+    source: BackupSourceArgs,
     /// Do not ask for confirmation.
     #[arg(long)]
     yes: bool,
@@ -209,7 +218,8 @@ async fn backup(BackupArgs { file, retain, plain }: BackupArgs) -> anyhow::Resul
 }
 
 async fn restore(args: RestoreArgs) -> anyhow::Result<()> {
-    let RestoreArgs { file, force_from, lost, metadata_replicas, yes, plain } = args;
+    let RestoreArgs { file, force_from, lost, metadata_replicas, keyring, source, yes, plain } =
+        args;
     let place = plain.store.resolve()?;
     let accept = |warnings: &[String], question| {
         warnings.iter().for_each(|warning| eprintln!("{warning}"));
@@ -231,7 +241,13 @@ async fn restore(args: RestoreArgs) -> anyhow::Result<()> {
         accept(&[], "Go on without them?")?;
         return print(&metadata::declare_lost(&place, lost).await?, plain.json);
     };
-    let plan = RestorePlan::new(&place, &file, metadata_replicas, &lost).await?;
+    // A plain backup needs no keyring, so a missing one is left to the decryption to report.
+    let keyring = keyring.unwrap_or_else(|| keyring_at(&place.mode, &place.meta));
+    let drives = home_paths(&place.mode, &place.meta)?.drives;
+    let copies: Vec<_> = drives.iter().map(|drive| drive.join(META_INSIDE).join(COPY)).collect();
+    let keyrings = host::keyring::usable(&keyring, &copies);
+    let backup = source.fetch(&file, keyrings.first(), &place.runtime).await?;
+    let plan = RestorePlan::new(&place, backup.path(), metadata_replicas, &lost).await?;
     eprintln!("{}", plan.notice());
     accept(&plan.warnings, "Restore?")?;
     print(&plan.execute(&progress).await?, plain.json)

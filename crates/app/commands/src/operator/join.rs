@@ -1,11 +1,13 @@
 //! `undercroft join`: this machine becomes a node of a cluster that runs elsewhere.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::Context as _;
 use clap::Args;
+use host::cluster::{DriveTakeover, Found, look_at};
 use host::forming::check_empty;
-use host::node::become_node;
+use host::node::{OldDrives, become_node};
 use membership::tokens::Token;
 use runtime::disk::{Disk, RealDisk};
 use tenancy::Secret;
@@ -25,7 +27,7 @@ pub struct JoinArgs {
         value_parser = crate::values::secret
     )]
     token: Secret,
-    /// The drives that it brings, which must be empty, and how others reach it.
+    /// The drives that it brings, which are empty or former drives of the cluster, and how others reach it.
     #[command(flatten)]
     machine: MachineArgs,
 }
@@ -42,13 +44,25 @@ pub fn join(args: JoinArgs) -> anyhow::Result<()> {
     let reach = machine.reach.context("say how the others reach this machine: --node-url")?;
     let (data, meta) = (machine.data, machine.meta);
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-    check_empty(&disk, &data, &meta)?;
+    let cluster = token.cluster.to_string();
+    let is_old_drive = |dir: &PathBuf| matches!(look_at(&disk, dir), Found::Drive(drive) if drive.cluster == cluster);
+    let brings_drives = data.iter().any(is_old_drive);
+    let takeover: Option<Box<dyn OldDrives>> = if brings_drives {
+        Some(Box::new(DriveTakeover::begin(&disk, &data, &meta, &cluster)?))
+    } else {
+        check_empty(&disk, &data, &meta)?;
+        None
+    };
     let executor = process::single_thread()?;
-    let node = executor.block_on(become_node(&disk, &meta, &token, &reach, machine.id))?;
+    let node =
+        executor.block_on(become_node(&disk, &meta, &token, &reach, machine.id, takeover))?;
     println!(
         "This machine is node {node} of cluster {} now. Start it: undercroft serve{start}",
         token.cluster
     );
+    if brings_drives {
+        eprintln!("The former machine's files are in meta/machine.put-aside-* on each old drive.");
+    }
     eprintln!(
         "If the other machines have --keyring, add it: otherwise the drives get the keyring."
     );

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail};
 use bucket_keys::KeySources;
+use host::cluster::is_recovering;
 use host::node::ClusterSync;
 use host::places::Mode;
 use host::secrets::{self, KeyPlaces};
@@ -35,10 +36,12 @@ pub(super) async fn serve(
     let entropy = &*runtime.entropy;
     let root = cluster.root_account();
     let used = tenancy::account::any(&*cluster.kv).await.context("the accounts cannot be read")?;
+    // A backup may lack root's keys. The recovery has then said that its first machine makes new ones.
+    let is_recovered = is_recovering(&*cluster.kv).await? && !cluster.has_others();
     let places = KeyPlaces {
         files: cluster.maker.files(),
         own: config.has_own_credentials.then_some(&*config.credentials),
-        is_unused: !used,
+        is_unused: !used || is_recovered,
     };
     let keys = secrets::load(&places, config.pair.take(), root, entropy, disk)?;
     let followed = followed(config, start).await?;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use control::deleted_tenants::TenantSweeper;
-use host::keyring::Secrets;
-use host::secrets::Keys;
+use host::keyring::{Secrets, record_root_keys};
+use host::secrets::{KEYS, Keys};
 use kv::lease::BatchIds;
 use objects::Engine;
 use runtime::Workers;
@@ -42,6 +42,9 @@ pub(super) async fn prepare_records(
         let made = tenancy::account::ensure(&*cluster.kv, id, account, now).await;
         made.context("the accounts cannot be recorded")?;
     }
+    if let Err(error) = keep_root_keys(config, start, &secrets).await {
+        tracing::warn!("backups lack root's access keys until the next start: {error:#}");
+    }
     if let Err(error) = engine.drop_ended_holds().await {
         tracing::warn!(%error, "holds on collection that have ended stay listed");
     }
@@ -54,6 +57,21 @@ pub(super) async fn prepare_records(
         control::encryption::switch::apply_setting(engine, &identities.gate, is_on, now).await?;
     }
     Ok((secrets, identities))
+}
+
+/// Puts root's access keys into the records, and so into backups. A file that the operator names is copied nowhere.
+async fn keep_root_keys(
+    config: &ServerConfig,
+    start: &Start<'_>,
+    secrets: &Secrets,
+) -> anyhow::Result<()> {
+    let kv = &*start.cluster.kv;
+    if !tenancy::formats::is_format_3(kv).await? {
+        return Ok(());
+    }
+    let file = start.cluster.maker.files().get(KEYS).filter(|_| !config.has_own_credentials);
+    let text = file.as_ref().map(|text| text.as_str());
+    record_root_keys(kv, &secrets.writer, &secrets.keychain, text).await
 }
 
 /// Opens the keyring, and the access keys that are sealed under it.

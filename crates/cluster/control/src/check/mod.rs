@@ -6,11 +6,14 @@
 mod document;
 mod drives;
 mod identities;
+mod rehearsal;
 mod render;
 mod tables;
 
 pub use document::{Document, NOT_CHECKED};
 pub use drives::DriveProgress;
+pub use rehearsal::BackupContents;
+pub(crate) use rehearsal::{OldShards, check_restored};
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

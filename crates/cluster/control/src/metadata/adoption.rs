@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use host::cluster::STILL_TO_JOIN;
 use host::records::read_layout;
 use kv::{Batch, Kv, control};
 use membership::nodes::Node;
@@ -44,6 +45,8 @@ struct SearchState {
     present: Vec<Drive>,
     /// Machines that have not started and unsearched drives that do not answer, in words.
     absent: Vec<String>,
+    /// After a recovery: the operator has not said yet that all machines have joined.
+    awaits_joining: bool,
 }
 
 impl ShardSearch {
@@ -98,11 +101,35 @@ impl ShardSearch {
                 progress(&problem);
                 said = problem;
             }
-            if state.present.is_empty() && (!state.keeps_orphans || clock.monotonic() >= until) {
+            let is_patient = state.keeps_orphans && !state.absent.is_empty();
+            if state.present.is_empty() && (!is_patient || clock.monotonic() >= until) {
                 return Ok(());
             }
             clock.sleep(LOOK).await;
         }
+    }
+
+    /// Whether the search waits for machines that have yet to join a recovered cluster.
+    pub(super) async fn awaits_joining(&self) -> Result<bool, MetadataError> {
+        Ok(self.state().await?.awaits_joining)
+    }
+
+    /// Ends that wait. Drives that come later are searched all the same, but repair does not wait for them.
+    pub(super) async fn end_joining(&self) -> Result<(), MetadataError> {
+        let Some(adoption) = self.state().await?.adoption else { return Ok(()) };
+        if !adoption.awaited.contains(&STILL_TO_JOIN) {
+            return Ok(());
+        }
+        let end = |mut adoption: Adoption| {
+            adoption.awaited.remove(&STILL_TO_JOIN);
+            Some(adoption)
+        };
+        Ok(self.update(adoption.id, end).await?)
+    }
+
+    /// Why the search has not ended, if it has not.
+    pub(super) async fn obstacle(&self) -> Result<Option<String>, MetadataError> {
+        Ok(self.state().await?.problem())
     }
 
     async fn state(&self) -> Result<SearchState, MetadataError> {
@@ -111,6 +138,7 @@ impl ShardSearch {
         let switch = control::parse::<Switch>(&found.value);
         state.keeps_orphans = switch.as_ref().is_none_or(|switch| switch.orphans == Orphans::Off);
         let Some(adoption) = switch.and_then(|switch| switch.adoption) else { return Ok(state) };
+        state.awaits_joining = state.keeps_orphans && adoption.awaited.contains(&STILL_TO_JOIN);
         for (node, _) in control::read_all::<Node>(&*self.kv, control::NODE).await? {
             if node.state.is_trusted() && adoption.awaited.contains(&node.id) {
                 state.absent.push(format!("machine {}", node.id));
@@ -158,6 +186,10 @@ impl ShardSearch {
 impl SearchState {
     fn problem(&self) -> Option<String> {
         match (self.present.len(), self.absent.join(", ")) {
+            (0, _) if self.awaits_joining => Some(
+                "the recovery is not finished, and repair rests: join the other machines, then run `undercroft recover`"
+                    .to_owned(),
+            ),
             (0, absent) if absent.is_empty() => None,
             (0, absent) => Some(format!(
                 "the search for shards that moved after the backup waits for {absent}: wait if they are starting, \
@@ -174,8 +206,8 @@ impl SearchState {
 #[async_trait::async_trait]
 impl HealthCheck for ShardSearch {
     async fn findings(&self) -> Option<Findings> {
-        const KEPT: &str = "since the restore, unreferenced shards are not deleted: run `undercroft meta \
-                            verify`, then `undercroft meta reconcile`";
+        const KEPT: &str = "since the restore, unreferenced shards are not deleted: run `undercroft \
+                            recover` or `undercroft meta verify`, then `undercroft meta reconcile`";
         let state = self.state().await.ok()?;
         let notes = Vec::from_iter(state.keeps_orphans.then(|| KEPT.to_owned()));
         Some(Findings { problems: Vec::from_iter(state.problem()), notes, ..Findings::default() })
@@ -193,9 +225,11 @@ struct SearchWorker {
 impl SearchWorker {
     async fn work(&mut self) -> anyhow::Result<Progress> {
         let (search, node) = (&self.search, self.node);
-        let SearchState { keeps_orphans, adoption, present, absent } = search.state().await?;
+        let SearchState { keeps_orphans, adoption, present, absent, awaits_joining } =
+            search.state().await?;
         let is_patient = keeps_orphans && search.runtime.clock.monotonic() < self.waits_until;
-        search.engine.set_adopting(!present.is_empty() || (!absent.is_empty() && is_patient));
+        let may_find_more = awaits_joining || (!absent.is_empty() && is_patient);
+        search.engine.set_adopting(!present.is_empty() || may_find_more);
         let Some(adoption) = adoption else { return Ok(Progress::Idle(LOOK_WITHOUT_SEARCH)) };
         if !keeps_orphans && present.is_empty() && absent.is_empty() {
             search.update(adoption.id, |_| None).await?;

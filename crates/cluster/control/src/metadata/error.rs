@@ -41,10 +41,42 @@ pub enum MetadataError {
     /// No start could use the restored metadata.
     #[error(
         "the backup is of a cluster of several machines, and this machine has lost its identity. Nothing was changed. \
-         Restore on another machine, give the --meta of the last start, or put a saved machine.copy.json and the \
-         keyring back into the metadata directory"
+         Restore on another machine, give the --meta of the last start, or run `undercroft recover`, which needs no \
+         file of a machine"
     )]
     NoIdentity,
+    /// A recovery needs the drives of `serve`.
+    #[error(
+        "a recovery needs the drives of this machine: name them with --data, or with --config and --node. Nothing was \
+         changed"
+    )]
+    NoDrives,
+    /// A backup is useless without its keyring.
+    #[error(
+        "the backup's tables, keys and objects are encrypted under the cluster's keyring, and none was found. Nothing \
+         was changed. Give the copy that `key save` wrote with --saved-keyring"
+    )]
+    NoKeyring,
+    /// No keyring has the keys of a backup.
+    #[error(
+        "the keyring in {files} does not open this backup: it is of another cluster, or was saved too long before or \
+         after it. Nothing was changed. The backup needs the keys {keys}"
+    )]
+    WrongKeyring {
+        /// The files that were tried.
+        files: String,
+        /// The ids of the keys that the backup needs.
+        keys: String,
+    },
+    /// The cluster that is to be recovered is alive.
+    #[error(
+        "machines answer at addresses of the backup's cluster: {0}. Nothing was changed. Stop them first. To test the \
+         backup beside a living cluster, use --drill"
+    )]
+    ClusterRuns(String),
+    /// The server stopped while a command waited for it.
+    #[error("the server has ended")]
+    ServerEnded,
     /// A copy's source is its target.
     #[error("--from and --to are the same. Nothing was changed")]
     SameLocation,
@@ -117,11 +149,16 @@ impl OperationError for MetadataError {
             | Self::SingleStore
             | Self::NotFinalized
             | Self::InUse(_)
+            | Self::NoDrives
+            | Self::NoKeyring
+            | Self::WrongKeyring { .. }
             | Self::TablesInEtcd => ErrorKind::Invalid,
             Self::Running
             | Self::Stopped
             | Self::StoppedMeanwhile
             | Self::HoldRemoved
+            | Self::ClusterRuns(_)
+            | Self::ServerEnded
             | Self::NoIdentity => ErrorKind::Conflict,
             Self::UnknownHold(_) => ErrorKind::NotFound,
             Self::NoClusterRecord | Self::BackupLayout(_) => ErrorKind::Corrupt,

@@ -13,6 +13,8 @@ mod error;
 mod holds;
 mod live_move;
 mod orphans;
+mod outbound;
+mod recover;
 mod restore;
 mod status;
 mod verify;
@@ -26,6 +28,11 @@ pub use live_move::{CHANGES_WAIT, MoveMetadata, MovedLive, SecretUrl};
 pub use orphans::{
     FindOrphans, KeepOrphans, OrphanCollection, OrphanReport, OrphansKept, OrphansReleased,
     ReleaseOrphans, ShardTally, find_orphans, keep_orphans, release_orphans,
+};
+pub use recover::{
+    Drill, DrillReport, Founded, GetRecovery, KeyringSources, Keyrings, LaterVersions, ListMissing,
+    MissingVersion, OnMissing, Recovered, RecoveryNote, RecoveryPlan, RecoveryStatus, RootKeys,
+    SearchDrives, finish_recovery, recovery_status,
 };
 pub use restore::{ForcePlan, ForcedReplica, LostMachines, RestorePlan, Restored, declare_lost};
 pub use status::{

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use host::cluster::{CLOSE_DEADLINE, Remake, Target};
 use host::metadata::{Engine, MetadataUrl, Wishes};
-use host::recovery::RestoreOrigin;
+use host::recovery::{RestoreOrigin, removed_machines};
 use kv::Kv;
 use kv::transfer::{Summary, read_record, restore, verify_file};
 use object_records::Record as _;
@@ -20,7 +20,8 @@ use types::units::TimeSpan;
 use types::{NodeId, Revision, UnixMillis};
 
 use super::error::{MetadataError, Outcome as _};
-use super::{displayed, orphans, record_progress, require_stopped};
+use super::orphans::SetBack;
+use super::{displayed, orphans, outbound, record_progress, require_stopped};
 use crate::operation::Progress;
 use crate::place::StorePlace;
 
@@ -97,7 +98,9 @@ impl<'a> RestorePlan<'a> {
         if plan.origin.is_none() && plan.is_of_several_machines(&layout)? {
             return Err(MetadataError::NoIdentity);
         }
-        Ok(Self { warnings: plan.find_risks(layout), ..plan })
+        let mut warnings = plan.find_risks(layout);
+        warnings.extend(outbound::warning(&*place.disk, file)?);
+        Ok(Self { warnings, ..plan })
     }
 
     /// The backup's date and what every restore undoes. Unlike a warning, this needs no consent.
@@ -190,14 +193,16 @@ impl<'a> RestorePlan<'a> {
         let mut progress = record_progress("restore", runtime, progress);
         let restored = async {
             restore(&**disk, self.file, &*store.kv(), on_top, &mut progress).await?;
-            orphans::keep(&store.kv(), reason, true, runtime).await
+            let set_back = SetBack::Backup(header.made_at);
+            orphans::keep(&store.kv(), reason, Some(set_back), runtime).await?;
+            Ok::<_, MetadataError>(removed_machines(&*store.kv()).await?)
         }
         .await;
         let closed = store.close(CLOSE_DEADLINE).await;
-        restored?;
+        let removed = restored?;
         closed?;
         Ok(match &self.origin {
-            Some(origin) => origin.finish(&self.remake, store.engine(), runtime),
+            Some(origin) => origin.finish(&self.remake, store.engine(), &removed, runtime),
             None => self.remake.mark(&header.cluster, store.engine()),
         }?)
     }
@@ -257,18 +262,20 @@ impl<'a> ForcePlan<'a> {
             let alone = remake.open_alone(dir, history, runtime).await?;
             let kv: Arc<dyn Kv> = alone.clone();
             let reason = format!("a new beginning from the replica in {} alone", dir.display());
-            let kept = orphans::keep(&kv, reason, true, runtime).await;
+            let kept = orphans::keep(&kv, reason, Some(SetBack::Replica), runtime).await;
+            let removed = removed_machines(&*kv).await;
             let closed = alone.close(CLOSE_DEADLINE).await;
             let revision = kept?.revision;
+            let removed = removed?;
             closed?;
-            Ok::<_, MetadataError>(revision)
+            Ok::<_, MetadataError>((revision, removed))
         };
-        let revision = kept.await.or_outcome(format!(
+        let (revision, removed) = kept.await.or_outcome(format!(
             "the restore did not finish: run the same command again. The other replicas were renamed: [{renamed}]"
         ))?;
         remake.unmove(dir)?;
         match &self.origin {
-            Some(origin) => origin.finish(remake, Engine::Replicas(history), runtime)?,
+            Some(origin) => origin.finish(remake, Engine::Replicas(history), &removed, runtime)?,
             None => remake.mark(cluster, Engine::Replicas(history))?,
         }
         Ok(ForcedReplica { replica: dir.display().to_string(), revision, put_aside })
@@ -306,15 +313,15 @@ async fn find_origin(
     Ok(origin)
 }
 
-fn notice(made_at: UnixMillis, now: UnixMillis) -> String {
+pub(super) fn notice(made_at: UnixMillis, now: UnixMillis) -> String {
     let format = format_description!("[year]-[month]-[day] [hour]:[minute]:[second] UTC");
     let date = made_at.to_date_time().and_then(|date| date.format(format).ok());
     let age =
         now.0.checked_sub(made_at.0).map(|ms| format!("{} ago", TimeSpan::from_secs(ms / 1000)));
     format!(
         "This backup was made on {} ({}). The restore undoes every later change.\n\
-         Access keys, users, policies and join tokens that you revoked since then become valid again: revoke them \
-         again before you let clients in, and check `undercroft node list` for machines that you removed.",
+         Access keys, users, policies and join tokens that you revoked since then become valid again, and disabled KMS \
+         keys are enabled: revoke them again before you let clients in, and check `undercroft node list` for machines that you removed.",
         date.as_deref().unwrap_or("an invalid date"),
         age.as_deref().unwrap_or("ahead of this machine's clock")
     )

@@ -15,6 +15,7 @@ mod names;
 mod offline;
 mod places;
 mod plan;
+mod recovered;
 mod refusal;
 mod remade;
 mod remake;
@@ -22,6 +23,7 @@ mod removed;
 mod restored;
 mod store;
 mod survey;
+mod takeover;
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -48,10 +50,12 @@ pub use offline::{
     metadata_set_aside,
 };
 pub use places::{Place, Places};
+pub use recovered::{RECOVERY_HOLD, STILL_TO_JOIN, forget_machines, is_recovering};
 pub(crate) use refusal::Refusal;
 pub use remake::{Remake, Target};
 pub(crate) use restored::note_dirs;
 pub use survey::{Found, look_at};
+pub use takeover::DriveTakeover;
 
 use crate::home::MachineFiles;
 use crate::metadata::cluster_move::refuse_if_left;

@@ -52,6 +52,28 @@ pub enum Target {
     },
 }
 
+impl Target {
+    /// Opens the database at `url` for the records of `cluster`.
+    ///
+    /// # Errors
+    /// When it does not answer, or is not empty.
+    #[runtime::boxed]
+    pub async fn in_database(
+        url: &MetadataUrl,
+        cluster: &str,
+        runtime: &Runtime,
+    ) -> anyhow::Result<Self> {
+        let store = outside::open(url, Some(cluster), runtime.clone()).await?;
+        let kv = store.kv();
+        if kv.revision().await? == Revision(0) && kv.sessions().await?.is_empty() {
+            return Ok(Self::Outside(Store::Outside(store, url.shown().to_owned())));
+        }
+        // Best effort: nothing was done in it.
+        let _ = kv.close(CLOSE_DEADLINE).await;
+        bail!("{} holds records already: give an empty schema, database or prefix", url.shown())
+    }
+}
+
 impl<'a> Remake<'a> {
     /// Locks the drives of a cluster that is not running.
     ///
@@ -88,7 +110,8 @@ impl<'a> Remake<'a> {
         if !self.seen.iter().any(|seen| seen.identity().is_some()) {
             bail!(
                 "no drive was found, so the cluster of these records cannot be verified. Nothing was changed. Name the \
-                 directories of the drives (--data, or --dir of dev)"
+                 directories of the drives (--data, or --dir of dev), and mount them. If all drives are lost, run \
+                 `undercroft recover` with this backup"
             );
         }
         present(cluster, &self.seen)?;
@@ -283,14 +306,7 @@ impl<'a> Remake<'a> {
                 is_shared: false,
             });
         };
-        let store = outside::open(url, Some(cluster), runtime.clone()).await?;
-        let kv = store.kv();
-        if kv.revision().await? == Revision(0) && kv.sessions().await?.is_empty() {
-            return Ok(Target::Outside(Store::Outside(store, url.shown().to_owned())));
-        }
-        // Best effort: nothing was done in it.
-        let _ = kv.close(CLOSE_DEADLINE).await;
-        bail!("{} holds records already: give an empty schema, database or prefix", url.shown())
+        Target::in_database(url, cluster, runtime).await
     }
 
     fn places(&self) -> Vec<kv_raft::Place> {

@@ -20,8 +20,8 @@ use placement::Drive;
 use runtime::disk::Disk;
 use types::{BatchId, DriveId, NodeId, SessionId};
 
-use super::Opener;
 use super::survey::{self, Seen};
+use super::{Opener, STILL_TO_JOIN};
 use crate::home::has_copies;
 use crate::metadata::SessionOwner;
 use crate::metadata::restore_note::{ClusterRestore, RestoreNote};
@@ -164,7 +164,8 @@ async fn changes(
     let (mut switch, revision) = found.context("the record of the restore is gone")?;
     if let Some(adoption) = switch.adoption.as_mut().filter(|adoption| adoption.is_first_start) {
         adoption.is_first_start = false;
-        adoption.awaited = restore.iter().flat_map(|it| it.machines.keys().copied()).collect();
+        adoption.awaited.retain(|id| *id == STILL_TO_JOIN);
+        adoption.awaited.extend(restore.iter().flat_map(|it| it.machines.keys().copied()));
     }
     control::put(&mut batch, switch_key(), Some(revision), &switch)?;
     let key = control::AUTHORITY.key(&[])?;

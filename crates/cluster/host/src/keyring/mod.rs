@@ -6,6 +6,7 @@
 mod copies;
 mod files;
 mod places;
+mod root_keys;
 mod rotation;
 mod secret_fields;
 #[cfg(test)]
@@ -24,7 +25,8 @@ use tenancy::{Credentials, Keychain};
 pub use copies::KeyringHolders;
 pub(crate) use copies::{DriveMount, OpenDrive};
 pub use files::{KeyringFiles, RenewError};
-pub use places::{COPY, parse, read, usable, write_copy};
+pub use places::{COPY, parse, read, read_saved, usable, write as install, write_copy};
+pub use root_keys::{record_root_keys, recorded_root_keys};
 pub use rotation::{Alone, KeyringProgress, KeyringRotation, OtherMachines};
 pub use traces::{keyrings_on, last_key_ids};
 

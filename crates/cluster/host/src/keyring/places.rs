@@ -21,6 +21,15 @@ pub fn read(path: &Path) -> anyhow::Result<Option<Keyring>> {
     private_file(path, &[]).read()
 }
 
+/// The keyring in a copy that an operator has kept. Its permissions do not matter: a USB stick has none.
+///
+/// # Errors
+/// When the file is missing, or no keyring.
+pub fn read_saved(disk: &dyn Disk, path: &Path) -> anyhow::Result<Keyring> {
+    let text = crate::small_file::read_text(disk, path)?;
+    parse(&text.ok_or_else(|| anyhow::anyhow!("the file is missing"))?)
+}
+
 /// Reads a keyring's text, also after a password manager or a page has added a code fence or typographic characters.
 ///
 /// # Errors
@@ -57,7 +66,10 @@ pub fn usable(path: &Path, copies: &[PathBuf]) -> Vec<Keyring> {
 
 /// Writes the file durably. A keyring that would lose its newest keys by this is first saved under another name: it may belong to
 /// another cluster, or to the metadata from before a restore.
-pub(super) fn write(path: &Path, keyring: &Keyring, disk: &dyn Disk) -> anyhow::Result<()> {
+///
+/// # Errors
+/// When the disk fails.
+pub fn write(path: &Path, keyring: &Keyring, disk: &dyn Disk) -> anyhow::Result<()> {
     put_other_aside(path, keyring, disk)?;
     write_copy(path, keyring, disk)
 }

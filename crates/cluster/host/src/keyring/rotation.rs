@@ -2,7 +2,7 @@
 //! needed. `tenancy/src/keychain/keyring.rs` explains the steps and why they are safe.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use keys::{KeyId, Keyring};
@@ -15,9 +15,9 @@ use runtime::{Progress, Runtime, Worker};
 use tenancy::access_keys::AccessKeys;
 use tenancy::{Keychain, Stage};
 use tokio::sync::Mutex;
-use types::{NodeId, Revision};
+use types::{NodeId, Revision, UnixMillis};
 
-use super::{KeyringFiles, RenewError, Secrets, secret_fields};
+use super::{KeyringFiles, RenewError, Secrets, root_keys, secret_fields};
 
 /// How often it looks.
 const LOOK: Duration = Duration::from_secs(2);
@@ -79,7 +79,11 @@ pub struct KeyringRotation {
     turn: Mutex<()>,
     /// For how long keys stay in the file that nothing is sealed under any more.
     spare_kept: Duration,
+    oldest_backup: OnceLock<OldestBackup>,
 }
+
+/// Gives the date of the oldest backup that this machine's schedules keep.
+type OldestBackup = Box<dyn Fn() -> Option<UnixMillis> + Send + Sync>;
 
 impl KeyringRotation {
     /// Of these secrets; `records` and `kv` are the cluster's, both.
@@ -103,7 +107,14 @@ impl KeyringRotation {
             others,
             turn,
             spare_kept,
+            oldest_backup: OnceLock::new(),
         }
+    }
+
+    /// Keeps spare keys in this machine's keyring while the backup of the date `oldest` may need them, also if it has
+    /// no hold. Only the first call counts.
+    pub fn keep_keys_for(&self, oldest: impl Fn() -> Option<UnixMillis> + Send + Sync + 'static) {
+        self.oldest_backup.get_or_init(|| Box::new(oldest));
     }
 
     /// Its loops: the first one is for every machine, and the second for one of them at a time.
@@ -181,7 +192,9 @@ impl KeyringRotation {
         }
         let (spare, revision, since) = keychain.spare().await?;
         let is_due = self.runtime.clock.certain().0 >= since.0 + self.spare_kept.as_millis() as u64;
+        let oldest_backup = self.oldest_backup.get().and_then(|oldest| oldest());
         if let Some(keyring) = keychain.keyring().filter(|_| !spare.is_empty() && is_due)
+            && oldest_backup.is_none_or(|made_at| made_at > since)
             && !self.is_backup_kept(revision).await?
             && files.keep(keyring.without(&spare)).await?
         {
@@ -234,7 +247,9 @@ impl KeyringRotation {
                 let buckets = self.files.bucket_keys().rewrap_former(&sealer).await?;
                 let services =
                     secret_fields::reseal(&*self.kv, &self.writer, &self.keychain, &sealer).await?;
-                if tenants + access_keys + buckets + services == 0 && !authority {
+                let root_keys =
+                    root_keys::reseal(&*self.kv, &self.writer, &self.keychain, &sealer).await?;
+                if tenants + access_keys + buckets + services == 0 && !authority && !root_keys {
                     self.keychain.release_former(&sealer).await?;
                     tracing::info!("nothing is sealed under the old keys of the keyring any more");
                 }

@@ -62,7 +62,7 @@ pub enum Unclear {
         "there is no metadata: neither a store in {meta}, nor a replica on any drive that was found, but {drive} is a \
          drive with data. Starting would make a new, empty cluster and never find that data again. Nothing was \
          changed. If the metadata is elsewhere, name its directory with --meta (or, for dev, the right --dir), or its \
-         database with --metadata; if disks are not mounted, mount them; if it is lost, restore it from a backup (undercroft meta restore)"
+         database with --metadata; if disks are not mounted, mount them; if it is lost, restore it from a backup (undercroft meta restore, or undercroft recover for new machines)"
     )]
     Lost { meta: String, drive: String },
     /// The marker tells of replicas, and there are none.
@@ -73,8 +73,8 @@ pub enum Unclear {
     NoReplica,
     /// A restore was cut short, or waits for other machines.
     #[error(
-        "a restore of the metadata has not come to its end. Nothing was changed. If `undercroft meta restore` was \
-         interrupted, run it again; if it succeeded, start the machines of the cluster"
+        "a restore of the metadata has not come to its end. Nothing was changed. If `undercroft meta restore` or \
+         `undercroft recover` was interrupted, run it again; if it succeeded, start the machines of the cluster"
     )]
     BeginningAgain,
     /// The marker tells of the single store, and it is not there.

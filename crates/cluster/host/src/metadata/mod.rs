@@ -37,7 +37,7 @@ pub use marker::{Engine, MARKER, Marker, NotMarked, read_file};
 pub(crate) use marker::{remove as remove_marker, write_file};
 pub use outside::Outside;
 pub use owner::SessionOwner;
-pub(crate) use replicas::site_of;
+pub(crate) use replicas::{REPLICA, site_of};
 pub use replicas::{Keeper, replica_dir};
 pub use survey::set_aside;
 pub(crate) use survey::{Survey, Which};

@@ -22,7 +22,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 const LOOK: Duration = Duration::from_millis(50);
 
 /// Name of a replica's directory.
-const REPLICA: &str = "replica";
+pub(crate) const REPLICA: &str = "replica";
 
 /// The directory of the replica on the drive at `drive`.
 pub fn replica_dir(drive: &Path) -> PathBuf {

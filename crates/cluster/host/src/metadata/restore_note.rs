@@ -12,7 +12,7 @@ use types::{NodeId, UnixMillis};
 
 use super::marker::{Engine, read_file, write_file};
 
-const NAME: &str = "restore.json";
+pub(crate) const NAME: &str = "restore.json";
 const VERSION: u32 = 1;
 
 /// A metadata store that several machines can share.

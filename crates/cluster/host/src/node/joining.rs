@@ -23,11 +23,12 @@ use runtime::{Clock, RealClock};
 use serde::{Deserialize, Serialize};
 use tenancy::Keychain;
 use tokio::sync::OnceCell;
-use types::{ClusterId, NodeId, UnixMillis};
+use types::{ClusterId, DriveId, NodeId, UnixMillis};
 
 use super::files::{Facts, NodeFiles, Reach, everything};
 use crate::home::{KEYS, MachineFiles};
 use crate::metadata::{Engine, Marker};
+use crate::records::read_layout;
 
 /// Validity and label of the tokens that the join secret buys.
 const SECRET_TOKEN_VALIDITY: Duration = Duration::from_secs(300);
@@ -48,6 +49,9 @@ struct Knock {
     /// The newest version of formats and messages that it understands.
     speaks: u32,
     csr: String,
+    /// Drives of this cluster that it brings from a former machine.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    old_drives: Vec<DriveId>,
 }
 
 /// What it hears.
@@ -71,6 +75,9 @@ struct Welcome {
     peers: BTreeMap<NodeId, String>,
     /// The file of access keys, if there is one.
     keys: Option<String>,
+    /// The cluster uses none of the host's old drives. Releases before 0.4 do not look.
+    #[serde(default)]
+    are_old_drives_free: bool,
 }
 
 /// The authority, as tokens use it.
@@ -183,6 +190,7 @@ impl Door {
             roles: knock.roles,
             speaks: knock.speaks,
         };
+        self.check_old_drives(&knock.old_drives).await?;
         let request = JoinRequest { node: knock.node, facts, csr: knock.csr };
         let tokens = self.invitations.tokens().await.map_err(|error| error.to_string())?;
         let joined = tokens.redeem(&token, &request).await;
@@ -206,7 +214,25 @@ impl Door {
             history: self.history.map(|history| history.to_string()),
             peers,
             keys: self.keys.as_deref().cloned(),
+            are_old_drives_free: true,
         })
+    }
+
+    /// Refuses drives that are in use: the host would put the replica and the identity of a member aside.
+    async fn check_old_drives(&self, drives: &[DriveId]) -> Result<(), String> {
+        if drives.is_empty() {
+            return Ok(());
+        }
+        let layout = read_layout(self.invitations.records.kv()).await;
+        let layout = layout.map_err(|error| error.to_string())?;
+        let is_used = |id: &&DriveId| layout.iter().any(|(it, _)| it.drive(**id).is_some());
+        match drives.iter().find(is_used) {
+            Some(id) => Err(format!(
+                "drive {id} belongs to a machine of the cluster already. Nothing was changed. Start that machine with \
+                 `undercroft serve`, or remove it first"
+            )),
+            None => Ok(()),
+        }
     }
 }
 
@@ -248,7 +274,20 @@ pub(crate) async fn exchange(link: &dyn Link, request: Vec<u8>) -> Result<Bytes,
     call.receive().await?.ok_or_else(|| LinkError::Cut("it hung up".to_owned()))
 }
 
-/// Makes this machine, whose metadata directory is `meta`, a node of the cluster that the token is for. Gives its id.
+/// The drives of a former machine that a joining one brings.
+pub trait OldDrives: Send {
+    /// Their ids.
+    fn ids(&self) -> Vec<DriveId>;
+
+    /// Makes them drives of `node`, which the cluster has just admitted.
+    ///
+    /// # Errors
+    /// When a disk fails.
+    fn give_to(self: Box<Self>, node: NodeId) -> anyhow::Result<()>;
+}
+
+/// Makes this machine, whose metadata directory is `meta`, a node of the cluster that the token is for. Gives its id. With a
+/// `takeover`, the machine brings drives that a former machine of that cluster has used.
 ///
 /// # Errors
 /// When the cluster refuses or does not answer, or the disk fails.
@@ -259,12 +298,28 @@ pub async fn become_node(
     token: &Token,
     reach: &Reach,
     named: Option<NodeId>,
+    takeover: Option<Box<dyn OldDrives>>,
 ) -> anyhow::Result<NodeId> {
     let clock: Arc<dyn Clock> = Arc::new(RealClock::new());
-    let files = MachineFiles::in_directory(disk.clone(), meta)?;
+    if takeover.is_none() {
+        // Files that cannot be read must not cost the token.
+        MachineFiles::in_directory(disk.clone(), meta)?;
+    }
     let (key, csr) = Identity::request()?;
-    let welcome = knock(token, reach, named, &csr, &clock).await?;
+    let old_drives = takeover.as_ref().map(|it| it.ids()).unwrap_or_default();
+    let welcome = knock(token, reach, named, old_drives, &csr, &clock).await?;
     let identity = key.complete(&welcome.certificate)?;
+    // Before the new identity is written: a join that is cut short here can be repeated with another token.
+    if let Some(takeover) = takeover {
+        anyhow::ensure!(
+            welcome.are_old_drives_free,
+            "the machine that answered is older than 0.4, and admits no old drives. Nothing was changed here. Run \
+             `undercroft node remove {} --forced` there, and upgrade it",
+            welcome.node
+        );
+        takeover.give_to(welcome.node)?;
+    }
+    let files = MachineFiles::in_directory(disk.clone(), meta)?;
     if let Some(history) = welcome.history {
         let history = history.parse().map_err(anyhow::Error::msg)?;
         Marker::new(&welcome.cluster, Engine::Replicas(history)).write(&**disk, meta)?;
@@ -297,6 +352,7 @@ async fn knock(
     token: &Token,
     reach: &Reach,
     node: Option<NodeId>,
+    old_drives: Vec<DriveId>,
     csr: &str,
     clock: &Arc<dyn Clock>,
 ) -> Result<Welcome, NotJoined> {
@@ -309,6 +365,7 @@ async fn knock(
         node,
         speaks: membership::version::SPEAKS,
         csr: csr.to_owned(),
+        old_drives,
     };
     let text = serde_json::to_vec(&knock).map_err(|error| NotJoined::Refused(error.to_string()))?;
     let (mut silent, mut refused) = ("the token names none".to_owned(), None);

@@ -20,7 +20,7 @@ pub use backup::{BackupFile, PART_SUFFIX, Sink, backup, backup_file};
 pub use copy::{Copied, Copy, CopyProgress, Phase, is_mark};
 pub use digest::{Difference, Digest, compare, digest};
 pub use format::{Header, Summary};
-pub use restore::{read_header, read_record, restore, verify_bytes, verify_file};
+pub use restore::{read_header, read_record, read_records, restore, verify_bytes, verify_file};
 pub use switch::{Claim, Fence, Switch};
 
 use std::path::PathBuf;

@@ -255,6 +255,33 @@ pub fn read_record(
     }
 }
 
+/// The records of a verified backup that lie in `range`, which must be small enough for memory.
+///
+/// # Errors
+/// As [`verify_file`].
+pub fn read_records(
+    disk: &dyn Disk,
+    path: &Path,
+    range: &crate::KeyRange,
+) -> Result<Vec<crate::Entry>, TransferError> {
+    let mut parts = open(disk, path)?;
+    let mut found = Vec::new();
+    loop {
+        match parts.next().map_err(|broken| broken.of(path))? {
+            Part::Header(_) => {}
+            Part::Sessions(_) | Part::End(_) => return Ok(found),
+            Part::Records(entries) => {
+                // They are in the order of their keys.
+                let is_last = entries.last().is_some_and(|entry| entry.key >= *range.end());
+                found.extend(entries.into_iter().filter(|entry| range.contains(&entry.key)));
+                if is_last {
+                    return Ok(found);
+                }
+            }
+        }
+    }
+}
+
 /// The header of a backup, without a look at the rest.
 ///
 /// # Errors

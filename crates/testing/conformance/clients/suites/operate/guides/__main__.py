@@ -10,6 +10,7 @@ from pathlib import Path
 from suites.operate.operator_model.cluster import Cluster, Shape
 from suites.operate.operator_model.machine import Machine, eventually, expect
 
+from .lost_site import recover
 from .page import Page
 from .terminal import Terminal
 
@@ -71,7 +72,7 @@ def replace(page: Page, cluster: Cluster) -> None:
 def backup_restore(page: Page, cluster: Cluster) -> None:
     cluster.found()
     shell = Terminal(cluster.machines[0])
-    shell.enter(page.commands("Back up", 1, 2, 3))
+    shell.enter(["undercroft meta backup /mnt/backups/monday.backup"])
     snapshot = cluster.ledger.snapshot()
     cluster.use()
     cluster.ledger.roll_back(*snapshot)
@@ -93,9 +94,12 @@ def restore(page: Page, cluster: Cluster, step_2: list[str], kept: Path | None) 
         shutil.rmtree(replica)
     shell.enter(step_2)
     cluster.start_all()
+    shell.enter(page.commands("Restore a backup", 4))
     for machine in cluster.machines:
-        Terminal(machine).enter(page.commands("Restore a backup", 4))
-    shell.enter(page.commands("Restore a backup", 5, 7, 8))
+        cluster.ledger.verify(machine)
+    shell.enter(page.commands("Restore a backup", 6))
+    cluster.settle()
+    shell.enter(page.commands("Restore a backup", 7))
     cluster.settle()
     for machine in cluster.machines:
         cluster.ledger.verify(machine)
@@ -103,7 +107,8 @@ def restore(page: Page, cluster: Cluster, step_2: list[str], kept: Path | None) 
 
 def main() -> None:
     path = Path(sys.argv[1])
-    follow = {"getting-started": getting_started, "replace": replace, "backup-restore": backup_restore}[path.stem]
+    guides = {"getting-started": getting_started, "replace": replace, "backup-restore": backup_restore, "recover": recover}
+    follow = guides[path.stem]
     with tempfile.TemporaryDirectory() as folder:
         page, cluster = Page(path), Cluster(Path(folder), Shape.parse("2,2,2"), random.Random(0))
         try:
@@ -113,8 +118,7 @@ def main() -> None:
                 print(f"--- {machine.log}\n{machine.log.read_text(errors='replace')[-3000:]}")
             raise
         finally:
-            for machine in cluster.machines:
-                machine.kill()
+            cluster.kill_all()
     assert not page.unused, f"the commands of these steps did not run: {sorted(page.unused)}"
 
 

@@ -14,7 +14,8 @@ PROGRAMS = f'aws() {{ {AWS} "$@"; }}; undercroft() {{ {shlex.quote(BINARY)} "$@"
 
 
 class Terminal:
-    def __init__(self, machine: Machine) -> None:
+    def __init__(self, machine: Machine, places: dict[str, str] | None = None) -> None:
+        """`places` has substitutes for further paths and addresses of the page."""
         self.machine = machine
         self._environment = machine.environment | {"PATH": os.defpath, "AWS_EC2_METADATA_DISABLED": "true"}
         if machine.drives:
@@ -28,6 +29,7 @@ class Terminal:
         for printed, name in mounts.items():
             (machine.home / name).mkdir(exist_ok=True)
             self._places[printed] = str(machine.home / name)
+        self._places |= places or {}
 
     def enter(self, commands: list[str], **placeholders: str) -> str:
         """Returns the output of all commands."""

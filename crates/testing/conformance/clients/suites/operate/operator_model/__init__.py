@@ -4,5 +4,5 @@
     UC_BINARY=… python -m suites.operate.operator_model --seed 1 --shape 4,4,4+meta --steps backup,lose_machine,restore
 
 A round draws a shape and some steps from its seed. `machine` runs a process, `cluster` asks and waits, `ledger` knows every
-acknowledged write, and `steps` has the accidents and the chores.
+acknowledged write, `second_site` takes the replicas, and `steps` has the accidents and the chores.
 """

@@ -58,8 +58,7 @@ def play(seed: int, arguments: argparse.Namespace) -> list[str] | None:
         print("\n".join([head, *cluster.journal, traceback.format_exc(), *logs]), file=sys.stderr, flush=True)
         return None
     finally:
-        for machine in cluster.machines:
-            machine.kill()
+        cluster.kill_all()
     shutil.rmtree(folder)
     return taken
 

@@ -3,12 +3,14 @@
 import itertools
 import random
 import time
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from .ledger import Ledger
+from .ledger import BUCKET, Ledger
 from .machine import Machine, eventually, expect
+from .second_site import SecondSite
 
 MACHINES_MAX, DRIVES_MAX = 5, 6
 
@@ -34,11 +36,24 @@ class Shape:
         return "+".join([",".join(map(str, self.drives)), *sorted(self.options)])
 
 
+@dataclass
+class Backup:
+    """A backup, its keyring, and what the ledger knew at that time."""
+
+    file: Path
+    keyring: Path
+    objects: dict[str, bytes | None]
+    items: set[str]
+
+
 class Cluster:
     def __init__(self, folder: Path, shape: Shape, chance: random.Random) -> None:
         self.folder, self.shape, self.chance = folder, shape, chance
         self.machines: list[Machine] = []
-        self.backup: tuple[Path, Any] | None = None
+        self.backup: Backup | None = None
+        self.second_site: SecondSite | None = None
+        # The variables that set the clocks of all processes ahead.
+        self.clock: dict[str, str] = {}
         self.journal: list[str] = []
         self._most_drives = sum(shape.drives)
         self._began = time.monotonic()
@@ -55,9 +70,36 @@ class Cluster:
         self.settle()
         self.ledger.write(self.any(), 8)
 
-    def join(self, drives: int) -> None:
+    def add_second_site(self) -> SecondSite:
+        self.second_site = SecondSite(self.folder / f"site-{next(self._file_numbers)}", self.clock)
+        self.second_site.replicate(self.any(), BUCKET.removeprefix("/"))
+        return self.second_site
+
+    def refound(self, shape: Shape, old_drives: list[Path]) -> None:
+        """The first steps of docs/operate/recover.md. Each of the `old_drives` goes to some new machine."""
+        assert self.backup
+        self.machines, self.shape, self._most_drives = [], shape, 0
+        brought: list[list[Path]] = [[] for _ in shape.drives]
+        for drive in old_drives:
+            self.chance.choice(brought).append(drive)
+        first = self._new_machine(shape.drives[0])
+        first.drives += brought[0]
+        first.attempt("recover", self.backup.file, "--saved-keyring", self.backup.keyring, "--yes")
+        first.start()
+        for drives, old in zip(shape.drives[1:], brought[1:], strict=True):
+            self.join(drives, old)
+
+    def kill_all(self) -> None:
+        """The second site too."""
+        for machine in self.machines:
+            machine.kill()
+        if self.second_site:
+            self.second_site.machine.kill()
+
+    def join(self, drives: int, old_drives: Sequence[Path] = ()) -> None:
         host = self.any()
         machine = self._new_machine(drives)
+        machine.drives += old_drives
         eventually(lambda: machine.attempt("join", "--token", host.ask("token", "create")["token"], *machine.reach()))
         machine.start()
 
@@ -72,6 +114,7 @@ class Cluster:
         options = self.shape.options | ({"url"} if number > 1 or len(self.shape.drives) > 1 else set())
         zone = f"rack-{number % 3}" if "zones" in options else ""
         self.machines.append(Machine(self.folder / f"m{number}", drives, options, zone))
+        self.machines[-1].environment |= self.clock
         return self.machines[-1]
 
     def note(self, text: str) -> None:
@@ -159,6 +202,8 @@ class Cluster:
         advice = " ".join(status["problems"] + status["notes"])
         if "key save" in advice:
             machine.attempt("key", "save", self.new_file("keyring"))
+        if "clock confirm" in advice:
+            machine.attempt("clock", "confirm")
         wants_drive = "Add a drive to keep their parity" in advice or "of its own: add a drive" in advice
         if wants_drive and len(self.drives()) < self._most_drives:
             self.add_drive(min(self.running(), key=lambda candidate: len(candidate.drives)))

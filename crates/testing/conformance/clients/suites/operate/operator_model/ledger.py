@@ -18,6 +18,8 @@ class Ledger:
         self.chance = random.Random(seed)
         key = machine.ask("key", "create", "--root")
         self.key = key["access_key_id"], key["secret_access_key"]
+        # How far the servers' clocks are ahead.
+        self.skew_s = 0
         # `None` stands for a key that must be absent.
         self.objects: dict[str, bytes | None] = {}
         self.items: set[str] = set()
@@ -31,10 +33,10 @@ class Ledger:
     def write(self, machine: Machine, count: int = 4) -> None:
         """Adds objects, one of them in parts, overwrites one, deletes one, and adds an item."""
         for _ in range(count):
-            self._put(machine, f"/{len(self.objects)}")
+            self.put(machine, f"/{len(self.objects)}")
         eventually(lambda: self._upload(machine, f"/{len(self.objects)}"))
         replaced, deleted = self.chance.sample(sorted(self.objects), 2)
-        self._put(machine, replaced)
+        self.put(machine, replaced)
         eventually(lambda: self._s3(machine, "DELETE", deleted))
         self.objects[deleted] = None
         item = str(len(self.objects))
@@ -62,7 +64,7 @@ class Ledger:
     def roll_back(self, objects: dict[str, bytes | None], items: set[str]) -> None:
         self.objects, self.items = dict.fromkeys(self.objects) | objects, set(items)
 
-    def _put(self, machine: Machine, key: str) -> None:
+    def put(self, machine: Machine, key: str) -> None:
         body = self.chance.randbytes(self.chance.choices(SIZES, (3, 6, 6, 3, 1))[0])
         eventually(lambda: self._s3(machine, "PUT", key, body))
         self.objects[key] = body
@@ -93,7 +95,7 @@ class Ledger:
         request.host = machine.endpoint(face)
         asked = f"{machine.name}: {request.method} {request.path}"
         try:
-            answer = sigv4.ask(request.host, request.sign(sigv4.Identity(*self.key, service=service)))
+            answer = sigv4.ask(request.host, request.sign(sigv4.Identity(*self.key, service=service), skew_s=self.skew_s))
         except OSError as error:
             raise NotYet(f"{asked}: {error}") from None
         is_repeated = b"ResourceInUseException" in answer.body

@@ -63,11 +63,12 @@ class Machine:
         self.meta = home / "meta" if "meta" in options else None
         self.keyring = home / "keyring.json" if "keyring" in options else None
         self.url = free_url() if "url" in options else None
+        self.s3_address = f"{ADDRESS}:0"
         self.is_former = "former" in options
         self.process: subprocess.Popen[bytes] | None = None
         self.log = home / "log"
         self._log_offset = 0
-        self.environment = {"HOME": str(home), "UNDERCROFT_SETTINGS": "", "RUST_BACKTRACE": "1"}
+        self.environment = {"HOME": str(home), "UNDERCROFT_SETTINGS": "", "RUST_BACKTRACE": "1", "UNDERCROFT_ALLOW_OUTBOUND": ADDRESS}
         if self.keyring:
             self.environment["UNDERCROFT_KEYRING"] = str(self.keyring)
 
@@ -93,7 +94,7 @@ class Machine:
         return [f"--{flag}={value}" for flag, value in (("node-url", self.url), ("zone", self.zone)) if self.url and value]
 
     def spawn(self) -> None:
-        listeners = [f"--{face}-listen={ADDRESS}:0" for face in ("s3", "tables", "admin")]
+        listeners = [f"--s3-listen={self.s3_address}", f"--tables-listen={ADDRESS}:0", f"--admin-listen={ADDRESS}:0"]
         self.launch([self.binary(), "serve", *self.places(), *self.reach(), *listeners, *["--speaks=2"] * self.is_former], self.environment)
 
     def launch(self, command: list[str], environment: dict[str, str]) -> None:

@@ -5,8 +5,9 @@ from collections.abc import Callable
 from pathlib import Path
 
 from harness import sigv4
+from harness.clock import DAY_S, shifted_clock
 
-from .cluster import DRIVES_MAX, MACHINES_MAX, Cluster, Shape
+from .cluster import DRIVES_MAX, MACHINES_MAX, Backup, Cluster, Shape
 from .machine import Machine, eventually, expect, free_url
 
 Step = Callable[[Cluster], bool]
@@ -160,7 +161,7 @@ def cut_power(cluster: Cluster) -> bool:
 @step
 def add_drive(cluster: Cluster) -> bool:
     machine = cluster.any()
-    if len(machine.drives) == DRIVES_MAX:
+    if len(machine.drives) >= DRIVES_MAX:
         return False
     cluster.add_drive(machine)
     return True
@@ -240,8 +241,10 @@ def upgrade(cluster: Cluster) -> bool:
 @step
 def backup(cluster: Cluster) -> bool:
     file = cluster.new_file("backup")
+    keyring = cluster.new_file("keyring")
     cluster.any().ask("meta", "backup", file)
-    cluster.backup = file, cluster.ledger.snapshot()
+    eventually(lambda: cluster.any().attempt("key", "save", keyring))
+    cluster.backup = Backup(file, keyring, *cluster.ledger.snapshot())
     return True
 
 
@@ -251,20 +254,107 @@ def restore(cluster: Cluster) -> bool:
     cluster.settle()
     if not cluster.backup:
         return False
-    (file, snapshot), restorer = cluster.backup, cluster.any()
+    restorer = cluster.any()
     cluster.note(f"  on {restorer.name}")
-    for machine in cluster.machines:
-        machine.kill()
-    restorer.attempt("meta", "restore", file, "--yes")
-    cluster.ledger.roll_back(*snapshot)
+    _lose_present(cluster)
+    restorer.attempt("meta", "restore", cluster.backup.file, "--yes")
     cluster.start_all()
     for machine in cluster.machines:
         eventually(lambda: expect("meta reconcile" in str(status := machine.status()), status))
-        cluster.ledger.verify(machine)
+        if not cluster.second_site:
+            cluster.ledger.verify(machine)
     _remove_departed(cluster, restorer)
+    _finish_recovery(cluster, restorer)
+    return True
+
+
+def _lose_present(cluster: Cluster) -> None:
+    """Kills all machines. Items go back to the backup, and so do objects unless a second site has them."""
+    assert cluster.backup
+    if cluster.second_site:
+        cluster.second_site.catch_up(cluster.any())
+    for machine in cluster.machines:
+        machine.kill()
+    objects = cluster.ledger.objects if cluster.second_site else cluster.backup.objects
+    cluster.ledger.roll_back(objects, cluster.backup.items)
+
+
+def _finish_recovery(cluster: Cluster, machine: Machine) -> None:
+    machine.ask("recover", "--yes")
+    for member in cluster.machines:
+        cluster.ledger.verify(member)
     cluster.settle()
-    restorer.ask("meta", "verify")
-    restorer.ask("meta", "reconcile", "--yes")
+    machine.ask("meta", "verify")
+    machine.ask("meta", "reconcile", "--yes")
+    cluster.backup = None
+
+
+@step
+def add_second_site(cluster: Cluster) -> bool:
+    if cluster.second_site or "former" in cluster.shape.options:
+        return False
+    cluster.add_second_site()
+    # An older backup does not know the link.
+    if cluster.backup:
+        backup(cluster)
+    return True
+
+
+@step
+def lose_every_drive(cluster: Cluster) -> bool:
+    """Only a backup, its keyring and the second site remain. The new machines have another shape."""
+    add_second_site(cluster)
+    if not cluster.second_site:
+        return False
+    _replace_site(cluster, keeps_drives=False)
+    return True
+
+
+@step
+def keep_only_the_drives(cluster: Cluster) -> bool:
+    """The drives end up in other machines, some without their `meta`."""
+    if "former" in cluster.shape.options:
+        return False
+    _replace_site(cluster, keeps_drives=True)
+    return True
+
+
+def _replace_site(cluster: Cluster, keeps_drives: bool) -> None:
+    cluster.settle()
+    if not cluster.backup:
+        backup(cluster)
+        cluster.use()
+    _lose_present(cluster)
+    old_drives = [path for _, path in cluster.drives()]
+    for path in old_drives:
+        if not keeps_drives:
+            shutil.rmtree(path)
+        elif cluster.chance.random() < 0.3:
+            shutil.rmtree(path / "meta")
+    shape = Shape.draw(cluster.chance)
+    if keeps_drives:
+        shape.drives = [1] * len(shape.drives)
+    cluster.note(f"  on {shape}")
+    cluster.refound(shape, old_drives if keeps_drives else [])
+    _finish_recovery(cluster, cluster.any())
+
+
+@step
+def switch_off_for_months(cluster: Cluster) -> bool:
+    """For longer than the machines' certificates last. The second site sleeps as long, or its signatures would fail."""
+    if "former" in cluster.shape.options:
+        return False
+    cluster.kill_all()
+    cluster.ledger.skew_s += cluster.chance.choice((91, 200, 5 * 365)) * DAY_S
+    cluster.note(f"  until day {cluster.ledger.skew_s // DAY_S}")
+    cluster.clock = shifted_clock(cluster.folder, cluster.ledger.skew_s / DAY_S)
+    for machine in cluster.machines:
+        machine.environment |= cluster.clock
+    if cluster.second_site:
+        cluster.second_site.machine.environment |= cluster.clock
+        cluster.second_site.machine.start()
+    cluster.start_all()
+    # The backup's hold has ended.
     cluster.backup = None
     return True
 

@@ -1,0 +1,158 @@
+//! What `recover` tells the operator.
+
+use std::fmt::{self, Write as _};
+use std::path::Path;
+
+use control::StorePlace;
+use control::metadata::{
+    DrillReport, Founded, LaterVersions, Recovered, RecoveryNote, RecoveryStatus, RootKeys,
+};
+
+use crate::output::{Render, printable};
+use crate::store::StoreArgs;
+
+/// The result of the first half, and the steps up to the second.
+pub(super) fn founded(founded: &Founded, store: &StoreArgs, keyring: Option<&Path>) -> String {
+    let mut lines = vec![format!(
+        "Restored {} records of cluster {}, and compared them with the backup.",
+        founded.records, founded.cluster
+    )];
+    lines.push(match founded.root_keys {
+        RootKeys::Restored => "Root's access keys are the same as before.".to_owned(),
+        RootKeys::Missing => "The backup lacks root's access keys. Give them in the settings, or the first start makes \
+                              and prints a new one. All other keys are the same as before."
+            .to_owned(),
+    });
+    lines.extend(founded.put_aside.iter().map(|dir| format!("Files of a former machine: {dir}")));
+    lines.push(next_steps(store, keyring));
+    lines.join("\n") + "\n"
+}
+
+pub(super) fn already_founded(place: &StorePlace, store: &StoreArgs) -> String {
+    format!(
+        "This machine has been recovered from this backup already, so nothing was changed. To begin again, and lose what \
+         was written since, delete {}.\n{}",
+        RecoveryNote::path(place).display(),
+        next_steps(store, None)
+    )
+}
+
+fn next_steps(store: &StoreArgs, keyring: Option<&Path>) -> String {
+    let keyring = keyring.map(|file| format!(" --keyring {}", file.display())).unwrap_or_default();
+    let start = match store.node() {
+        Some(_) => format!(
+            "Run `undercroft init{keyring}` and then `serve`, each with this --config and --node."
+        ),
+        None => format!(
+            "Start this machine: `undercroft serve{keyring}`, with the same drives. Add --node-url if others will join."
+        ),
+    };
+    format!(
+        "Next:\n  1. {start}\n  2. Join and start the other machines, with empty or old drives: `undercroft token create`, \
+         then `undercroft join`.\n  3. Run `undercroft recover` again, without the backup. It brings the objects back."
+    )
+}
+
+/// What the operator agrees to before the second half.
+pub(super) fn before_finishing(status: &RecoveryStatus, later: LaterVersions) -> String {
+    let mut lines = vec![format!(
+        "The cluster has {} machine(s) with {} drive(s).",
+        status.machines, status.drives
+    )];
+    if status.awaits_machines {
+        lines.push(
+            "If more machines or old drives are at hand, decline and add them first: objects are now spread over these \
+             drives."
+                .to_owned(),
+        );
+    }
+    if !status.targets.is_empty() {
+        lines.push("It sends data to these targets:".to_owned());
+        lines.extend(status.targets.iter().map(|target| format!("  {target}")));
+    }
+    if later == LaterVersions::Fetch {
+        lines.push(
+            "Versions that replication targets got after the backup come back too. --no-fetch leaves them out."
+                .to_owned(),
+        );
+    }
+    lines.join("\n")
+}
+
+impl Render for Recovered {
+    fn render(&self, out: &mut String) -> fmt::Result {
+        for line in &self.links {
+            writeln!(out, "{}", printable(line))?;
+        }
+        for obstacle in &self.obstacles {
+            writeln!(out, "Incomplete: {}", printable(obstacle))?;
+        }
+        match self.missing_versions {
+            0 => writeln!(out, "The bytes of all versions in the metadata are there.")?,
+            count => writeln!(
+                out,
+                "The bytes of {count} version(s) are missing, {} in all. If you have another old drive, add it with \
+                 `undercroft drive add`.",
+                self.missing_bytes
+            )?,
+        }
+        if !self.is_complete() {
+            writeln!(
+                out,
+                "Nothing was deleted. Run `undercroft recover` again after each remedy."
+            )?;
+        }
+        out.write_str(
+            "Next:\n  1. Repeat the changes of access since the backup: revoked keys, users and policies are valid again, \
+             and disabled KMS keys are enabled.\n  2. Let clients in, and follow `undercroft status` until it says \
+             healthy.\n  3. Once you expect no further old drive, run `undercroft meta reconcile`. Until then, no space \
+             is freed.\n",
+        )
+    }
+}
+
+impl Render for DrillReport {
+    fn render(&self, out: &mut String) -> fmt::Result {
+        let contents = &self.contents;
+        writeln!(out, "A recovery of cluster {} from this backup would bring back:", self.cluster)?;
+        writeln!(out, "  {} table(s) with {} item(s)", contents.tables, contents.items)?;
+        writeln!(
+            out,
+            "  {} tenant(s), {} identities and {} access key(s), {} root's",
+            self.tenants,
+            self.identities,
+            self.access_keys,
+            if self.has_root_keys { "and also" } else { "but not" }
+        )?;
+        writeln!(
+            out,
+            "  {} bucket(s) with the records of {} version(s)",
+            contents.buckets, contents.versions
+        )?;
+        writeln!(out, "  the bytes of {} version(s) from the old drives", self.from_old_drives)?;
+        writeln!(out, "  the bytes of {} version(s) from replication targets", self.from_targets)?;
+        writeln!(
+            out,
+            "  {} version(s) and delete marker(s) from after the backup",
+            self.later_versions
+        )?;
+        if !self.targets.is_empty() {
+            writeln!(out, "It would send data to these targets:")?;
+            self.targets.iter().try_for_each(|target| writeln!(out, "  {target}"))?;
+        }
+        for problem in &contents.problems {
+            writeln!(out, "Damaged: {}", printable(problem))?;
+        }
+        for obstacle in &self.obstacles {
+            writeln!(out, "Unknown: {}", printable(obstacle))?;
+        }
+        match self.missing_versions {
+            0 => writeln!(out, "No version of the backup would lack its bytes."),
+            count => writeln!(
+                out,
+                "The bytes of {count} version(s) were not found, {} in all.",
+                self.missing_bytes
+            ),
+        }
+    }
+}

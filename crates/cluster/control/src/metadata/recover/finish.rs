@@ -1,0 +1,269 @@
+//! The second half of a recovery, on the running cluster: objects return from old drives and from replication targets.
+//!
+//! The servers' workers do the work, and keep their progress in the records. This side only starts them and waits, so a
+//! command that is killed loses nothing.
+
+use std::time::Duration;
+
+use membership::nodes::Node;
+use serde::{Deserialize, Serialize};
+
+use super::lost::{MissingVersion, OnMissing};
+use crate::buckets::links::{FetchLink, LinkInfo, ListLinks};
+use crate::handles::Control;
+use crate::metadata::error::{MetadataError, Outcome as _};
+use crate::metadata::orphans::{self, OrphanCollection};
+use crate::metadata::{ShardSearch, outbound};
+use crate::operation::{Operation, Progress};
+use crate::place::StorePlace;
+use crate::transport::client;
+
+const POLL: Duration = Duration::from_millis(500);
+/// The time between two reports of a link's progress.
+const REPORT_EVERY: Duration = Duration::from_secs(5);
+/// How long the command waits while all unfinished links fail. Their workers go on trying.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// Describes a cluster that was restored or recovered.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct GetRecovery;
+
+/// The reply to [`GetRecovery`].
+#[derive(Debug, Serialize, Deserialize)]
+pub struct RecoveryStatus {
+    /// Whether its metadata was set back, and has not been reconciled since.
+    pub is_unreconciled: bool,
+    /// Whether repair still waits for the operator's word that all machines have joined.
+    pub awaits_machines: bool,
+    /// Its machines.
+    pub machines: usize,
+    /// Its drives.
+    pub drives: usize,
+    /// The outside addresses to which it sends data, one line each.
+    pub targets: Vec<String>,
+}
+
+/// Declares that all machines have joined, and waits until their drives are searched for shards.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct SearchDrives;
+
+/// The reply to [`SearchDrives`].
+#[derive(Debug, Serialize, Deserialize)]
+pub struct DrivesSearched {
+    /// Why the search is incomplete, if it is.
+    pub obstacle: Option<String>,
+}
+
+/// Lists a page of the versions whose bytes cannot be read.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ListMissing {
+    /// The `next` of the page before.
+    pub from: Option<String>,
+}
+
+/// The reply to [`ListMissing`]. It may be empty although more pages follow.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct MissingPage {
+    /// The versions.
+    pub versions: Vec<MissingVersion>,
+    /// The position of the next page.
+    pub next: Option<String>,
+}
+
+/// Whether a recovery asks the targets for the versions that were written after the backup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LaterVersions {
+    /// They return.
+    Fetch,
+    /// The operator wants the state of the backup.
+    Leave,
+}
+
+/// The outcome of a recovery.
+#[derive(Debug, Default, Serialize)]
+pub struct Recovered {
+    /// What each replication target has given back, in sentences.
+    pub links: Vec<String>,
+    /// Why more may return later: a drive or a target that does not answer.
+    pub obstacles: Vec<String>,
+    /// Versions of the backup whose bytes cannot be read.
+    pub missing_versions: u64,
+    /// Their size.
+    pub missing_bytes: u64,
+}
+
+impl Recovered {
+    /// Whether everything was looked for, and found.
+    pub fn is_complete(&self) -> bool {
+        self.obstacles.is_empty() && self.missing_versions == 0
+    }
+}
+
+impl Operation for GetRecovery {
+    const NAME: &'static str = "get_recovery";
+    type Reply = RecoveryStatus;
+    type Error = MetadataError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        let kv = &*control.kv;
+        let nodes = kv::control::read_all::<Node>(kv, kv::control::NODE).await?;
+        let members = nodes.iter().filter(|(node, _)| node.state.is_trusted());
+        Ok(RecoveryStatus {
+            is_unreconciled: orphans::collection(kv).await != OrphanCollection::On,
+            awaits_machines: ShardSearch::new(control).awaits_joining().await?,
+            // A server without a node URL has no record.
+            machines: members.count().max(1),
+            drives: control.engine.layout().drives.len(),
+            targets: outbound::in_store(kv).await?,
+        })
+    }
+}
+
+impl Operation for SearchDrives {
+    const NAME: &'static str = "search_drives";
+    type Reply = DrivesSearched;
+    type Error = MetadataError;
+
+    async fn run(self, control: &Control, progress: &Progress) -> Result<Self::Reply, Self::Error> {
+        let search = ShardSearch::new(control);
+        search.end_joining().await?;
+        search.finished(progress).await?;
+        Ok(DrivesSearched { obstacle: search.obstacle().await? })
+    }
+}
+
+impl Operation for ListMissing {
+    const NAME: &'static str = "list_missing";
+    type Reply = MissingPage;
+    type Error = MetadataError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        let page = control.engine.lost_versions(None, self.from.as_deref()).await?;
+        Ok(MissingPage {
+            versions: page.versions.iter().map(Into::into).collect(),
+            next: page.next,
+        })
+    }
+}
+
+/// The state of the running cluster; `None` if this machine is stopped.
+///
+/// # Errors
+/// When the server or its metadata does not answer.
+pub async fn recovery_status(place: &StorePlace) -> Result<Option<RecoveryStatus>, MetadataError> {
+    Ok(client::call(&place.meta, &GetRecovery, &|_| {}).await?)
+}
+
+/// Brings back all objects that can return, and tells `on_missing` of the others. It deletes nothing.
+///
+/// # Errors
+/// When the server stops or refuses.
+pub async fn finish_recovery(
+    place: &StorePlace,
+    later: LaterVersions,
+    progress: &Progress,
+    on_missing: OnMissing<'_>,
+) -> Result<Recovered, MetadataError> {
+    let finished = async {
+        let mut recovered = Recovered::default();
+        recovered.obstacles.extend(ask(place, &SearchDrives, progress).await?.obstacle);
+        if later == LaterVersions::Fetch {
+            fetch_from_targets(place, progress, &mut recovered).await?;
+        }
+        list_missing(place, progress, on_missing, &mut recovered).await?;
+        Ok::<_, MetadataError>(recovered)
+    };
+    finished.await.or_outcome(
+        "the recovery is not finished, and keeps its progress. Run `undercroft recover` again",
+    )
+}
+
+async fn ask<O: Operation>(
+    place: &StorePlace,
+    request: &O,
+    progress: &Progress,
+) -> Result<O::Reply, MetadataError> {
+    client::call(&place.meta, request, progress).await?.ok_or(MetadataError::ServerEnded)
+}
+
+async fn fetch_from_targets(
+    place: &StorePlace,
+    progress: &Progress,
+    recovered: &mut Recovered,
+) -> Result<(), MetadataError> {
+    let clock = &place.runtime.clock;
+    let mut started = Vec::new();
+    for link in ask(place, &ListLinks, progress).await? {
+        if link.state == "unused" {
+            recovered
+                .links
+                .push(format!("{}: not asked, because no enabled rule names it", title(&link)));
+            continue;
+        }
+        let request = FetchLink { bucket: link.bucket.clone(), name: Some(link.name.clone()) };
+        ask(place, &request, progress).await?;
+        started.push(title(&link));
+    }
+
+    let mut reported_at = clock.monotonic();
+    let mut worked_at = clock.monotonic();
+    let links = loop {
+        let mut links = ask(place, &ListLinks, progress).await?;
+        links.retain(|link| started.contains(&title(link)));
+        let running: Vec<_> = links.iter().filter(|link| link.is_recovering()).collect();
+        if running.iter().any(|link| link.recovery_error().is_none()) {
+            worked_at = clock.monotonic();
+        }
+        if running.is_empty() || clock.monotonic() >= worked_at + PATIENCE {
+            break links;
+        }
+        if clock.monotonic() >= reported_at + REPORT_EVERY {
+            reported_at = clock.monotonic();
+            running.iter().for_each(|link| progress(&summary(link)));
+        }
+        clock.sleep(POLL).await;
+    };
+
+    for link in &links {
+        recovered.links.push(summary(link));
+        let unfetched = link.check.as_ref().map_or(0, |check| check.unfetched);
+        if link.is_recovering() {
+            let why = link.recovery_error().unwrap_or("it makes no progress");
+            recovered.obstacles.push(format!("{} is not finished: {why}", title(link)));
+        } else if unfetched > 0 {
+            let what = format!("{unfetched} version(s) from after the backup could not be fetched");
+            recovered.obstacles.push(format!("{}: {what}", title(link)));
+        }
+    }
+    Ok(())
+}
+
+fn title(link: &LinkInfo) -> String {
+    format!("bucket {}, target {}", link.bucket, link.name)
+}
+
+fn summary(link: &LinkInfo) -> String {
+    format!("{}: {}", title(link), link.recovery_summary().join(" "))
+}
+
+async fn list_missing(
+    place: &StorePlace,
+    progress: &Progress,
+    on_missing: OnMissing<'_>,
+    recovered: &mut Recovered,
+) -> Result<(), MetadataError> {
+    progress("looking for versions whose bytes are still missing");
+    let mut request = ListMissing { from: None };
+    loop {
+        let page = ask(place, &request, progress).await?;
+        for version in page.versions {
+            recovered.missing_versions += 1;
+            recovered.missing_bytes += version.bytes;
+            on_missing(version)?;
+        }
+        if page.next.is_none() {
+            return Ok(());
+        }
+        request.from = page.next;
+    }
+}

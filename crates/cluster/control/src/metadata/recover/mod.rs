@@ -1,0 +1,25 @@
+//! `undercroft recover`: the way back after the loss of a site.
+//!
+//! [`RecoveryPlan`] founds the cluster anew on one stopped machine, from a backup and the keyring. The operator starts it and
+//! joins the other machines. [`finish_recovery`] then brings the objects back, from old drives and from replication targets.
+//! [`Drill`] rehearses both in a spare directory.
+//!
+//! Not here: setting a cluster back that still has its machines (`restore.rs`).
+
+mod backup;
+mod drill;
+mod finish;
+mod keyring;
+mod lost;
+mod note;
+mod plan;
+
+pub use drill::{Drill, DrillReport};
+pub use finish::{
+    GetRecovery, LaterVersions, ListMissing, Recovered, RecoveryStatus, SearchDrives,
+    finish_recovery, recovery_status,
+};
+pub use keyring::{KeyringSources, Keyrings};
+pub use lost::{MissingVersion, OnMissing};
+pub use note::RecoveryNote;
+pub use plan::{Founded, RecoveryPlan, RootKeys};

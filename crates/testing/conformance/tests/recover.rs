@@ -1,0 +1,54 @@
+//! `undercroft recover`: bad input, kills, old drives, and the backups of earlier formats. `guides.rs` runs its guide.
+
+use conformance::{Client, Launch, Scratch, undercroft, unpack_golden};
+
+fn play(story: &str) {
+    conformance::run_model("suites.operate.disasters", &[story]);
+}
+
+#[test]
+fn bad_input_changes_nothing_and_a_killed_recovery_goes_on() {
+    soak::needs!(Python);
+    play("mistakes");
+}
+
+#[test]
+fn old_drives_return_under_other_machines_and_lose_no_shard() {
+    soak::needs!(Python);
+    play("old_drives");
+}
+
+/// Backs a kept store up as it is, takes its metadata and machine files away, and recovers it on its `drives`.
+fn recover_golden(archive: &str, store: &[&str], drives: &[&str], script: &str) {
+    let scratch = Scratch::new();
+    unpack_golden(archive, &scratch);
+    undercroft(&scratch, &[&["meta", "backup", "kept.backup"], store].concat()).succeeded();
+    let mut flags = Vec::new();
+    for drive in drives {
+        let meta = scratch.path().join(drive).join("meta");
+        #[allow(clippy::disallowed_methods, reason = "the test plays the accident")]
+        std::fs::remove_dir_all(meta).expect("each drive has such a directory");
+        flags.push(format!("--data={drive}"));
+    }
+    let recover = |words: &[&str]| {
+        let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
+        undercroft(&scratch, &[&["recover", "--yes"], words, &flags].concat()).succeeded();
+    };
+    recover(&["kept.backup", "--saved-keyring=data/keyring.json"]);
+    let launch = flags.iter().fold(Launch::subcommand(&scratch, "serve"), Launch::arg);
+    let server = crate::keys::started(&launch);
+    recover(&[]);
+    Client::script(script, &server, &scratch).arg("check").succeed();
+    server.stop();
+}
+
+#[test]
+fn the_backups_of_earlier_formats_are_recovered() {
+    soak::needs!(Python);
+    let dev = ["--dir=data"];
+    let nodes = ["data/node-1", "data/node-2", "data/node-3"];
+    recover_golden("format-1.tar.xz", &dev, &nodes, "formats/golden.py");
+    recover_golden("format-2-identities.tar.xz", &dev, &nodes[..1], "formats/kept_identities.py");
+    let serve = ["--data=data/a", "--data=data/b", "--data=data/c"];
+    recover_golden("format-3.tar.xz", &serve, &["data/a", "data/b", "data/c"], "formats/formats.py");
+}
