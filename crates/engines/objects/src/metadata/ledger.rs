@@ -452,7 +452,7 @@ impl Ledger {
         }
         if let Some(successor) = successor {
             self.leave(place, &successor);
-            self.use_reserve();
+            self.batch.frees_room();
             let id = successor.version.id();
             let null_version = old.version.lineage().null_version.filter(|null| *null != id);
             let lineage =
@@ -484,7 +484,8 @@ impl Ledger {
         if old.is_head {
             self.note_former_head(place, &kept);
         }
-        self.use_reserve();
+        // The removal of the snapshots frees only versions that were deleted.
+        self.batch.frees_room();
         self.enter(place, kept, false);
     }
 
