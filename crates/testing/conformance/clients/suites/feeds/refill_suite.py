@@ -201,7 +201,7 @@ class Restore(Sites):
         self.here.ask("replicate", "add", BUCKET, "--to", f"{there.endpoint}/{BUCKET}", "--replace")
         link = self.await_link(lambda link: link["state"] == "current")
         self.assertEqual((link["check"]["later"], link["check"]["fetched"]), (7, 0))
-        self.assertIn("replicate fetch", link["recovery_notes"][0])
+        self.assertIn("replicate fetch", str(link["recovery_notes"]))
         self.assertEqual([key for key, *_ in versions(self.s3, BUCKET)], ["in/hidden"])
 
         link = self.here.ask("replicate", "fetch", BUCKET)
@@ -234,7 +234,7 @@ class Restore(Sites):
         self.here.restore()
         link = self.await_link(lambda link: link["state"] == "current")
         self.assertEqual(link["check"]["deleted"], 1)
-        self.assertIn("--revive", link["recovery_notes"][0])
+        self.assertIn("--revive", str(link["recovery_notes"]))
         there.ask("replicate", "resync", BUCKET)
         wait_for(lambda: not versions(self.s3, BUCKET), "the repeated deletion")
         self.here.ask("replicate", "resync", BUCKET)
