@@ -150,6 +150,9 @@ fn a_move_to_postgresql_needs_every_machine_and_one_that_has_missed_its_end_foll
     assert!(copy(&machines[2], "local", &url).json()["followed_to"].is_string());
     servers[2] = on(&machines[2], &url);
     consumers(&servers[2], &scratch, &["go-on", "old"]);
+    // The first machine has not restarted since the move.
+    let newcomer = machines[0].invite(Place::Here);
+    on(&newcomer, &url).stop();
     assert!(servers.iter().all(|server| !server.log().contains("sesame")));
 }
 

@@ -27,7 +27,7 @@ use types::{ClusterId, DriveId, NodeId, UnixMillis};
 
 use super::files::{Facts, NodeFiles, Reach, everything};
 use crate::home::{KEYS, MachineFiles};
-use crate::metadata::{Engine, Marker};
+use crate::metadata::{Engine, Marker, Whereabouts};
 use crate::records::read_layout;
 
 /// Validity and label of the tokens that the join secret buys.
@@ -146,7 +146,10 @@ impl Invitations {
 pub(super) struct Door {
     pub(super) invitations: Arc<Invitations>,
     pub(super) cluster: String,
+    /// Of the replicas that this process began with.
     pub(super) history: Option<HistoryId>,
+    /// Tells whether the metadata has left those replicas since.
+    pub(super) whereabouts: Whereabouts,
     /// This node, which is among those that a new one is told of.
     pub(super) own: (NodeId, NodeAddress),
     /// The file of access keys, if new nodes get it.
@@ -207,11 +210,12 @@ impl Door {
                  remove it: undercroft node remove {former} --forced"
             );
         }
+        let history = self.history.filter(|_| !self.whereabouts.now().is_outside);
         Ok(Welcome {
             node: joined.node.id,
             cluster: self.cluster.clone(),
             certificate: joined.certificate,
-            history: self.history.map(|history| history.to_string()),
+            history: history.map(|history| history.to_string()),
             peers,
             keys: self.keys.as_deref().cloned(),
             are_old_drives_free: true,

@@ -251,11 +251,13 @@ impl Node {
         let limits = ServeLimits { bytes_under_way: memory_bytes, ..ServeLimits::default() };
         let shards = ShardServer::new(drives, clock, limits);
         self.services.shards.set(Arc::new(shards));
+        let whereabouts = teller.mover.whereabouts.clone();
         self.services.cluster.set(Arc::new(teller) as Arc<dyn Answer>);
         self.services.join.set(Arc::new(Door {
             invitations: invitations.clone(),
             cluster: cluster.to_string(),
             history,
+            whereabouts,
             own: (id, self.reach.url.clone()),
             keys: self.home.0.get(crate::home::KEYS).filter(|_| shares_keys),
             secret: join_secret,
