@@ -27,16 +27,18 @@ impl PlainBackup {
 }
 
 impl BackupSourceArgs {
-    /// Finds, downloads and decrypts the backup that `text` names.
+    /// Finds, downloads and decrypts the backup that `text` names. A copy lies below `temporary`.
     pub(crate) async fn fetch(
         &self,
         text: &Path,
         keyring: Option<&Keyring>,
+        temporary: &Path,
         runtime: &Runtime,
     ) -> anyhow::Result<PlainBackup> {
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-        let scratch = tempfile::Builder::new().prefix("undercroft-backup-").tempdir();
-        let scratch = scratch.context("there is no temporary directory: name one in TMPDIR")?;
+        let scratch = tempfile::Builder::new().prefix("undercroft-backup-").tempdir_in(temporary);
+        let scratch =
+            scratch.with_context(|| format!("cannot write to {}", temporary.display()))?;
         let fetched =
             self.source(text, runtime)?.fetch(&disk, keyring, scratch.path(), &progress).await;
         Ok(PlainBackup { fetched: fetched.context("nothing was changed")?, _scratch: scratch })

@@ -375,7 +375,7 @@ mod tests {
             self.message(metadata::ListHolds, json!({ "do": "holds" }));
             let message = json!({ "do": "remove_hold", "id": "x" });
             self.message(metadata::RemoveHold { id: x() }, message);
-            let request = metadata::MoveMetadata { from: None, to: metadata::SecretUrl(x()) };
+            let request = metadata::MoveMetadata { from: None, to: crate::SecretUrl(x()) };
             self.message(request, json!({ "do": "move", "from": null, "to": "x" }));
             let message = json!({ "do": "keep_orphans", "reason": "x" });
             self.message(metadata::KeepOrphans { reason: x() }, message);

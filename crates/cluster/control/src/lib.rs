@@ -22,6 +22,7 @@ pub mod metadata;
 mod operation;
 mod place;
 pub mod process;
+mod secret_url;
 pub mod space;
 pub mod status;
 pub mod tenants;
@@ -35,5 +36,6 @@ pub use operation::{
     Entry, Executor, Method, Operation, OperationError, Progress, Refusal, Request, Route,
 };
 pub use place::StorePlace;
+pub use secret_url::SecretUrl;
 pub use tenancy::RequestContext;
 pub use topology::layout::LayoutChangeError;

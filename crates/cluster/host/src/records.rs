@@ -364,7 +364,9 @@ pub(crate) async fn check_format(kv: &dyn Kv, speaks: u32) -> Result<(), RecordE
     if used > speaks { Err(RecordError::NewerFormat { used, speaks }) } else { Ok(()) }
 }
 
-pub(crate) async fn read_record(kv: &dyn Kv) -> Result<Option<(ClusterRecord, Revision)>, RecordError> {
+pub(crate) async fn read_record(
+    kv: &dyn Kv,
+) -> Result<Option<(ClusterRecord, Revision)>, RecordError> {
     read(kv, control::CLUSTER, "reading the cluster's record").await
 }
 

@@ -161,7 +161,7 @@ impl ResolvesClientCert for Own {
     }
 }
 
-/// Verifies a node that calls, but for the dates: the listener judges those, so that the caller hears why it is refused.
+/// Verifies a node that calls, but for the dates: the listener judges those, so that the caller learns why it is refused.
 #[derive(Debug)]
 struct CallingNode(Arc<dyn ClientCertVerifier>);
 

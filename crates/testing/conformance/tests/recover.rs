@@ -50,5 +50,10 @@ fn the_backups_of_earlier_formats_are_recovered() {
     recover_golden("format-1.tar.xz", &dev, &nodes, "formats/golden.py");
     recover_golden("format-2-identities.tar.xz", &dev, &nodes[..1], "formats/kept_identities.py");
     let serve = ["--data=data/a", "--data=data/b", "--data=data/c"];
-    recover_golden("format-3.tar.xz", &serve, &["data/a", "data/b", "data/c"], "formats/formats.py");
+    recover_golden(
+        "format-3.tar.xz",
+        &serve,
+        &["data/a", "data/b", "data/c"],
+        "formats/formats.py",
+    );
 }

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use control::SecretUrl;
 use control::buckets::event_targets::{AddEventTarget, ListEventTargets, RemoveEventTarget};
-use control::metadata::SecretUrl;
 
 use crate::call::{AdminCall, AdminReply};
 use crate::error::{AdminError, AdminResult};

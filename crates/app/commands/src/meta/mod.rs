@@ -246,7 +246,8 @@ async fn restore(args: RestoreArgs) -> anyhow::Result<()> {
     let drives = home_paths(&place.mode, &place.meta)?.drives;
     let copies: Vec<_> = drives.iter().map(|drive| drive.join(META_INSIDE).join(COPY)).collect();
     let keyrings = host::keyring::usable(&keyring, &copies);
-    let backup = source.fetch(&file, keyrings.first(), &place.runtime).await?;
+    let backup =
+        source.fetch(&file, keyrings.first(), &std::env::temp_dir(), &place.runtime).await?;
     let plan = RestorePlan::new(&place, backup.path(), metadata_replicas, &lost).await?;
     eprintln!("{}", plan.notice());
     accept(&plan.warnings, "Restore?")?;
@@ -269,7 +270,10 @@ fn verify(executor: &tokio::runtime::Runtime, args: VerifyArgs) -> anyhow::Resul
 async fn reconcile(
     ReconcileArgs { yes, hold_back, plain }: ReconcileArgs,
 ) -> anyhow::Result<ExitCode> {
-    let place = plain.store.resolve()?;
+    let place = match hold_back {
+        true => plain.store.resolve()?,
+        false => plain.store.resolve_running(RequestScope::Cluster)?,
+    };
     if hold_back {
         let request = KeepOrphans { reason: SET_BACK.to_owned() };
         print(&metadata::keep_orphans(&place, request).await?, plain.json)?;

@@ -4,11 +4,11 @@ use std::fmt::{self, Write as _};
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use control::SecretUrl;
 use control::buckets::event_targets::{
     AddEventTarget, AddedEventTarget, EventTargetInfo, ListEventTargets, RemoveEventTarget,
     ReplayEvents, ReplayedBucket,
 };
-use control::metadata::SecretUrl;
 use types::units::TimeSpan;
 
 use super::CallArgs;

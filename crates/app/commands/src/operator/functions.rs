@@ -4,8 +4,8 @@ use std::fmt::{self, Write as _};
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use control::SecretUrl;
 use control::buckets::functions::{AddFunction, FunctionInfo, ListFunctions, RemoveFunction};
-use control::metadata::SecretUrl;
 
 use super::CallArgs;
 use super::document::read_as;

@@ -48,7 +48,14 @@ pub fn join(args: JoinArgs) -> anyhow::Result<()> {
     let is_old_drive = |dir: &PathBuf| matches!(look_at(&disk, dir), Found::Drive(drive) if drive.cluster == cluster);
     let brings_drives = data.iter().any(is_old_drive);
     let takeover: Option<Box<dyn OldDrives>> = if brings_drives {
-        Some(Box::new(DriveTakeover::begin(&disk, &data, &meta, &cluster)?))
+        let takeover = DriveTakeover::begin(&disk, &data, &meta, &cluster)?;
+        anyhow::ensure!(
+            !takeover.has_just_joined(),
+            "this machine has joined already. Nothing was changed. Start it with `undercroft serve`; to join once more, \
+             delete {} first",
+            meta.join(host::node::FACTS).display()
+        );
+        Some(Box::new(takeover))
     } else {
         check_empty(&disk, &data, &meta)?;
         None

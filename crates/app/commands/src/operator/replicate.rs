@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use clap::{Args, Subcommand};
+use control::SecretUrl;
 use control::buckets::links::{
     AddLink, FetchLink, LinkComparison, LinkDifference, LinkInfo, ListLinks, ParkedChange,
     RemoveLink, ResyncLink, VerifyLink,
 };
-use control::metadata::SecretUrl;
 use runtime::{Clock as _, RealClock};
 use types::units::{ByteSize, TimeSpan};
 
@@ -260,7 +260,7 @@ fn fetch(LinkArgs { bucket, name, call }: &LinkArgs) -> anyhow::Result<()> {
         output::write(text.as_bytes())?;
     }
     let unfilled = link.refill.map_or(0, |it| it.unavailable + it.offline);
-    let left = unfilled + link.check.map_or(0, |it| it.unfetched);
+    let left = unfilled + link.check.map_or(0, |it| it.unfetched + it.too_old);
     ensure!(left == 0, "versions that have not come back: {left}; repeat this after a remedy");
     Ok(())
 }

@@ -231,7 +231,7 @@ impl KeyCommand {
                 let secret = document::read(&file)?.trim_end_matches(['\r', '\n']).to_owned();
                 call.run(keys::ImportKey {
                     id,
-                    secret: control::metadata::SecretUrl(secret),
+                    secret: control::SecretUrl(secret),
                     user,
                     tenant,
                     label,

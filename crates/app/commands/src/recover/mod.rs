@@ -163,7 +163,9 @@ impl RecoverArgs {
             Mode::Dev { .. } => &[],
         };
         let keyrings = Keyrings::read(&*place.disk, &sources, drives)?;
-        let fetched = self.source.fetch(backup, keyrings.first(), &place.runtime).await?;
+        let temporary = std::env::temp_dir();
+        let fetched =
+            self.source.fetch(backup, keyrings.first(), &temporary, &place.runtime).await?;
         let plan = RecoveryPlan::new(place, fetched.path(), &sources, keyrings).await?;
         eprintln!("{}", plan.notice());
         plan.warnings.iter().for_each(|warning| eprintln!("{warning}"));
@@ -179,7 +181,8 @@ impl RecoverArgs {
         if !status.is_unreconciled {
             bail!(
                 "there is no recovery to finish: the metadata was not restored, or has been reconciled since. Nothing was \
-                 changed. `undercroft meta verify` lists damaged objects"
+                 changed. `undercroft meta verify` lists damaged objects. For a drive that has turned up, first run \
+                 `undercroft meta reconcile --hold-back`"
             );
         }
         eprintln!("{}", text::before_finishing(status, self.later_versions()));
@@ -204,7 +207,7 @@ impl RecoverArgs {
         let spare = absolute(spare)?;
         Drill::check_spare(&disk, &spare)?;
         let keyrings = Keyrings::read(&*disk, &self.keyring_sources()?, &self.old_drives)?;
-        let fetched = self.source.fetch(backup, keyrings.first(), &runtime).await?;
+        let fetched = self.source.fetch(backup, keyrings.first(), &spare, &runtime).await?;
         let store = tempfile::Builder::new().prefix("undercroft-drill-").tempdir_in(&spare);
         let store = store.with_context(|| format!("cannot write to {}", spare.display()))?;
         let drill = Drill {

@@ -88,7 +88,11 @@ impl Render for Recovered {
             writeln!(out, "Incomplete: {}", printable(obstacle))?;
         }
         match self.missing_versions {
-            0 => writeln!(out, "The bytes of all versions in the metadata are there.")?,
+            0 => writeln!(
+                out,
+                "No version lacks shards. Those on old drives have not been read yet: scrubbing does that now, and \
+                 `undercroft status` reports any damage."
+            )?,
             count => writeln!(
                 out,
                 "The bytes of {count} version(s) are missing, {} in all. If you have another old drive, add it with \
@@ -99,7 +103,8 @@ impl Render for Recovered {
         if !self.is_complete() {
             writeln!(
                 out,
-                "Nothing was deleted. Run `undercroft recover` again after each remedy."
+                "The recovery is incomplete, and nothing was deleted. Run `undercroft recover` again after each remedy. \
+                 Go on only if you accept the loss."
             )?;
         }
         out.write_str(

@@ -58,7 +58,8 @@ impl Uploader {
         len: u64,
         open: impl Future<Output = Result<SourceBytes<io::Error>, E>>,
     ) -> Result<(), E> {
-        let _place = if len > BUFFERED_MAX_BYTES { self.streams.acquire().await.ok() } else { None };
+        let _place =
+            if len > BUFFERED_MAX_BYTES { self.streams.acquire().await.ok() } else { None };
         let frames = paced(open.await?, self.limit.clone()).map_ok(Frame::data);
         let body = RequestBody::Streamed(StreamBody::new(frames).boxed_unsync());
         request.body(body, len).send().await?;

@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 use types::ErrorKind;
 use usage::model::Hour;
 
+use crate::SecretUrl;
 use crate::handles::Control;
 use crate::health::{Findings, HealthCheck};
-use crate::metadata::SecretUrl;
 use crate::operation::{Operation, OperationError, Progress};
 use crate::tenants::TenantsError;
 

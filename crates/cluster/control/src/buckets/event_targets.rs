@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 use types::units::TimeSpan;
 use types::{AccountId, ErrorKind, UnixMillis};
 
+use crate::SecretUrl;
 use crate::handles::Control;
 use crate::health::{Findings, HealthCheck};
-use crate::metadata::SecretUrl;
 use crate::operation::{Operation, OperationError, Progress};
 use crate::tenants::TenantsError;
 

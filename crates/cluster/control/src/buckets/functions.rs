@@ -5,10 +5,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use types::ErrorKind;
 
+use crate::SecretUrl;
 use crate::buckets::event_targets::shorten;
 use crate::handles::Control;
 use crate::health::{Findings, HealthCheck};
-use crate::metadata::SecretUrl;
 use crate::operation::{Operation, OperationError, Progress};
 use crate::tenants::TenantsError;
 

@@ -11,11 +11,11 @@ use tenancy::BlockedReplica;
 use types::ErrorKind;
 use types::units::TimeSpan;
 
+use crate::SecretUrl;
 use crate::buckets::event_targets::{FeedBacklog, shorten};
 pub use crate::buckets::link_recovery::{FetchLink, LinkCheckResult, LinkRefill};
 use crate::handles::Control;
 use crate::health::{Findings, HealthCheck};
-use crate::metadata::SecretUrl;
 use crate::operation::{Operation, OperationError, Progress};
 
 /// AWS's threshold for replication that is late.

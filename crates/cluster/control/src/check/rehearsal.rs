@@ -84,7 +84,7 @@ impl OldShards {
     }
 }
 
-/// Checks all records of `kv`. With `shards`, `on_lost` hears of each version that they do not suffice for, at least once.
+/// Checks all records of `kv`. With `shards`, it calls `on_lost` for each version that they do not suffice for, at least once.
 pub(crate) async fn check_restored(
     kv: &dyn Kv,
     keyrings: &[Keyring],

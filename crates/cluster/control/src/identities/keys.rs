@@ -10,9 +10,9 @@ use tenancy::account::TenantError;
 use tenancy::identity::{self, User};
 use types::{AccessKeyId, AccountId, ErrorKind, InvalidName, UnixMillis};
 
+use crate::SecretUrl;
 use crate::handles::Control;
 use crate::identities::{IdentityError, TenantScope};
-use crate::metadata::SecretUrl;
 use crate::operation::{Operation, OperationError, Progress};
 use crate::tenants::{TenantInfo, TenantsError};
 

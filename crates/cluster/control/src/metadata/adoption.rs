@@ -3,11 +3,12 @@
 //! Each machine searches its own drives, and records its progress in `/collection`. Until the search ends, the workers
 //! rest that would call a shard lost, rebuild it or delete it. Not here: the choice among copies (`objects`).
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use host::cluster::STILL_TO_JOIN;
+use host::cluster::{RECOVERY_NOTE, STILL_TO_JOIN, on_thread};
 use host::records::read_layout;
 use kv::{Batch, Kv, control};
 use membership::nodes::Node;
@@ -15,6 +16,7 @@ use net::DriveState;
 use object_records::hold::{Adoption, Orphans, Switch, switch_key};
 use objects::Engine;
 use placement::{Drive, DriveRole};
+use runtime::disk::Disk;
 use runtime::{Gauge, Progress, Runtime, Worker};
 use types::{BlobId, DriveId, NodeId};
 
@@ -35,6 +37,9 @@ pub struct ShardSearch {
     kv: Arc<dyn Kv>,
     engine: Engine,
     runtime: Runtime,
+    disk: Arc<dyn Disk>,
+    /// The note that `recover` may have left on this machine.
+    note: PathBuf,
 }
 
 #[derive(Default)]
@@ -56,6 +61,8 @@ impl ShardSearch {
             kv: control.kv.clone(),
             engine: control.engine.clone(),
             runtime: control.runtime.clone(),
+            disk: control.store.disk.clone(),
+            note: control.store.dir.join(RECOVERY_NOTE),
         }
     }
 
@@ -83,6 +90,7 @@ impl ShardSearch {
             node,
             waits_until,
             adopted: 0,
+            may_have_note: true,
         }));
         workers
     }
@@ -220,6 +228,7 @@ struct SearchWorker {
     /// On the monotonic clock.
     waits_until: Duration,
     adopted: u64,
+    may_have_note: bool,
 }
 
 impl SearchWorker {
@@ -227,6 +236,11 @@ impl SearchWorker {
         let (search, node) = (&self.search, self.node);
         let SearchState { keeps_orphans, adoption, present, absent, awaits_joining } =
             search.state().await?;
+        if !keeps_orphans && std::mem::take(&mut self.may_have_note) {
+            let (disk, note) = (search.disk.clone(), search.note.clone());
+            // Most machines have none, and a hanging disk must not hold the worker up.
+            drop(on_thread("recovery-note", move || disk.remove(&note)));
+        }
         let is_patient = keeps_orphans && search.runtime.clock.monotonic() < self.waits_until;
         let may_find_more = awaits_joining || (!absent.is_empty() && is_patient);
         search.engine.set_adopting(!present.is_empty() || may_find_more);

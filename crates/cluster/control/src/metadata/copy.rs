@@ -9,8 +9,9 @@ use runtime::Runtime;
 use serde::Serialize;
 
 use super::error::{MetadataError, Outcome as _};
-use super::live_move::{MoveMetadata, MovedLive, SecretUrl, check_target, copy_progress};
+use super::live_move::{MoveMetadata, MovedLive, check_target, copy_progress};
 use super::{displayed, require_stopped};
+use crate::SecretUrl;
 use crate::operation::Progress;
 use crate::place::StorePlace;
 use crate::transport::client;

@@ -74,6 +74,14 @@ pub enum MetadataError {
          backup beside a living cluster, use --drill"
     )]
     ClusterRuns(String),
+    /// Reconciling would release shards before the objects are back.
+    #[error("the recovery is not finished. Nothing was changed. Run `undercroft recover` first")]
+    RecoveryUnfinished,
+    /// The operator's keyring file would be overwritten.
+    #[error(
+        "{0} holds another keyring than the saved one. Nothing was changed. Move it away, or leave --saved-keyring out"
+    )]
+    KeyringInTheWay(String),
     /// The server stopped while a command waited for it.
     #[error("the server has ended")]
     ServerEnded,
@@ -158,6 +166,8 @@ impl OperationError for MetadataError {
             | Self::StoppedMeanwhile
             | Self::HoldRemoved
             | Self::ClusterRuns(_)
+            | Self::RecoveryUnfinished
+            | Self::KeyringInTheWay(_)
             | Self::ServerEnded
             | Self::NoIdentity => ErrorKind::Conflict,
             Self::UnknownHold(_) => ErrorKind::NotFound,

@@ -1,6 +1,5 @@
 //! Moving the metadata of a running server to an outside store.
 
-use std::fmt;
 use std::path::Path;
 use std::time::Duration;
 
@@ -17,6 +16,7 @@ use types::{Revision, limits};
 use super::PROGRESS_INTERVAL;
 use super::cluster_move::move_cluster;
 use super::error::MetadataError;
+use crate::SecretUrl;
 use crate::handles::Control;
 use crate::operation::{Operation, Progress, Refusal};
 
@@ -32,17 +32,6 @@ pub struct MoveMetadata {
     pub from: Option<SecretUrl>,
     /// The new location, which must be empty.
     pub to: SecretUrl,
-}
-
-/// A URL that may hold a password; `Debug` hides it.
-#[derive(Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct SecretUrl(pub String);
-
-impl fmt::Debug for SecretUrl {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("(not shown)")
-    }
 }
 
 /// The moved metadata of a running server.

@@ -24,7 +24,7 @@ pub use backup::{Backup, BackupSummary, backup};
 pub use copy::{CopiedAtRest, CopySummary, copy, parse_location};
 pub use error::MetadataError;
 pub use holds::{HoldInfo, HoldList, ListHolds, RemoveHold, RemovedHold, list_holds, remove_hold};
-pub use live_move::{CHANGES_WAIT, MoveMetadata, MovedLive, SecretUrl};
+pub use live_move::{CHANGES_WAIT, MoveMetadata, MovedLive};
 pub use orphans::{
     FindOrphans, KeepOrphans, OrphanCollection, OrphanReport, OrphansKept, OrphansReleased,
     ReleaseOrphans, ShardTally, find_orphans, keep_orphans, release_orphans,

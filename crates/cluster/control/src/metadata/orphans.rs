@@ -185,6 +185,9 @@ impl Operation for ReleaseOrphans {
     type Error = MetadataError;
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        if ShardSearch::new(control).awaits_joining().await? {
+            return Err(MetadataError::RecoveryUnfinished);
+        }
         let settled = control.engine.settle_strays_of(&self.sessions).await;
         settled.or_outcome("reconciling did not finish; run it again")?;
         if is_recovering(&*control.kv).await? {

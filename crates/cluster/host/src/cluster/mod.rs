@@ -50,7 +50,7 @@ pub use offline::{
     metadata_set_aside,
 };
 pub use places::{Place, Places};
-pub use recovered::{RECOVERY_HOLD, STILL_TO_JOIN, forget_machines, is_recovering};
+pub use recovered::{RECOVERY_HOLD, RECOVERY_NOTE, STILL_TO_JOIN, forget_machines, is_recovering};
 pub(crate) use refusal::Refusal;
 pub use remake::{Remake, Target};
 pub(crate) use restored::note_dirs;

@@ -1,7 +1,7 @@
-//! The records of a cluster that `undercroft recover` has founded anew from a backup.
+//! The records of a cluster that `undercroft recover` has founded from a backup.
 //!
 //! It keeps its id, so that old drives belong to it. It forgets its machines, drives and certificate authority: the new
-//! hardware may have any shape, and a former machine that turns up has a certificate which nobody accepts.
+//! hardware may have any shape, and a former machine that turns up has a certificate which no member accepts.
 
 use std::sync::Arc;
 
@@ -18,6 +18,9 @@ use crate::records::{commit_alone, read_layout};
 pub const RECOVERY_HOLD: u64 = 1;
 /// Among the machines that the search for shards awaits, this id stands for those that the operator has yet to join.
 pub const STILL_TO_JOIN: NodeId = NodeId::new(0);
+
+/// In the metadata directory: the backup from which this machine was recovered.
+pub const RECOVERY_NOTE: &str = "recovered.json";
 
 /// The last day of the year 9999: the hold must not end by itself.
 const NEVER: UnixMillis = UnixMillis(253_402_214_400_000);

@@ -16,16 +16,29 @@ use types::{DriveId, NodeId};
 
 use super::plan::present;
 use super::survey::{self, Found, Seen};
-use super::{Refusal, cannot};
-use crate::home::{CERTIFICATE, CLOCK, COPY, FACTS, KEYS, MARKER, OLD_KEYS_COPY, REMADE};
+use super::{RECOVERY_NOTE, Refusal, cannot};
+use crate::home::{
+    CERTIFICATE, CLOCK, COPY, FACTS, KEYS, MARKER, OLD_KEYS_COPY, REMADE, has_copies,
+};
 use crate::metadata::restore_note::NAME as RESTORE_NOTE;
 use crate::metadata::{Engine, Marker, REPLICA, Survey};
 use crate::node::{Facts, OldDrives};
 use crate::places::{META_INSIDE, Mode, SINGLE};
 
 /// The files of a former machine, apart from its marker.
-const FORMER_FILES: [&str; 10] =
-    [REPLICA, SINGLE, RESTORE_NOTE, FACTS, CERTIFICATE, KEYS, OLD_KEYS_COPY, CLOCK, REMADE, COPY];
+const FORMER_FILES: [&str; 11] = [
+    REPLICA,
+    SINGLE,
+    RESTORE_NOTE,
+    RECOVERY_NOTE,
+    FACTS,
+    CERTIFICATE,
+    KEYS,
+    OLD_KEYS_COPY,
+    CLOCK,
+    REMADE,
+    COPY,
+];
 
 /// The locked directories of a stopped machine, each of which is empty or an old drive of the cluster.
 pub struct DriveTakeover {
@@ -42,7 +55,7 @@ impl DriveTakeover {
     /// Examines and locks the directories, and changes nothing.
     ///
     /// # Errors
-    /// When a server uses one, or one holds another cluster or somebody else's files.
+    /// When a server uses one, or one holds another cluster or other files.
     pub fn begin(
         disk: &Arc<dyn Disk>,
         data: &[PathBuf],
@@ -97,6 +110,14 @@ impl DriveTakeover {
     /// The directories that are no drives yet.
     pub fn empty_directories(&self) -> impl Iterator<Item = &Path> {
         self.seen.iter().filter(|seen| seen.identity().is_none()).map(|seen| &*seen.slot.path)
+    }
+
+    /// Whether the machine has joined, and has not started since. Each start leaves copies of its files on the drives.
+    pub fn has_just_joined(&self) -> bool {
+        let drives: Vec<_> = self.seen.iter().map(|seen| seen.slot.path.clone()).collect();
+        self.disk.exists(&self.meta.join(FACTS)).unwrap_or(false)
+            && !has_copies(&*self.disk, &drives)
+            && self.survey.replica_dirs().is_empty()
     }
 
     /// The directories with metadata. What an interrupted restore or recovery has left does not count.

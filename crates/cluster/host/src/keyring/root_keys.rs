@@ -5,8 +5,7 @@
 
 use kv::lease::BatchIds;
 use kv::{Batch, Kv, commit_known, control};
-use tenancy::{Keychain, Sealer};
-use zeroize::Zeroizing;
+use tenancy::{Keychain, Sealer, Secret};
 
 use crate::records::{ClusterRecord, read_record};
 
@@ -25,7 +24,9 @@ pub async fn record_root_keys(
     let Some(sealer) = keychain.sealer().await? else { return Ok(()) };
     let Some((record, revision)) = read_record(kv).await? else { return Ok(()) };
     let is_equal = match file {
-        Some(text) => recorded_root_keys(&record, keychain).is_some_and(|copy| *copy == text),
+        Some(text) => {
+            recorded_root_keys(&record, keychain).is_some_and(|copy| copy.expose() == text)
+        }
         None => record.sealed_root_keys.is_none(),
     };
     if !is_equal {
@@ -36,13 +37,10 @@ pub async fn record_root_keys(
 }
 
 /// The text of the file, if `record` has a copy that `keychain` opens.
-pub fn recorded_root_keys(
-    record: &ClusterRecord,
-    keychain: &Keychain,
-) -> Option<Zeroizing<String>> {
+pub fn recorded_root_keys(record: &ClusterRecord, keychain: &Keychain) -> Option<Secret> {
     let key = control::CLUSTER.key(&[]).ok()?;
     let opened = keychain.open(&key, record.sealed_root_keys.as_deref()?)?;
-    Some(Zeroizing::new(std::str::from_utf8(&opened).ok()?.to_owned()))
+    Some(Secret::new(std::str::from_utf8(&opened).ok()?.to_owned()))
 }
 
 /// Seals the copy under the newest key. Returns whether it was under a former one.
@@ -58,7 +56,7 @@ pub(super) async fn reseal(
     }
     // A copy that does not open is dropped, so that it cannot hold up the rotation. The next start writes it again.
     let text = recorded_root_keys(&record, keychain);
-    let batch = with_copy(record, revision, sealer, text.as_ref().map(|text| text.as_str()))?;
+    let batch = with_copy(record, revision, sealer, text.as_ref().map(Secret::expose))?;
     commit_known(kv, writer(), batch).await?;
     Ok(true)
 }

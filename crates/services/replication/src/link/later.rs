@@ -1,22 +1,19 @@
 //! Finds the versions that this site wrote after the backup from which it was restored. It only reads.
 //!
-//! Such a version is one that the target has got from this bucket, and that this site neither holds nor has removed. The
-//! second part needs the record of each removal, so it is proven only for versions that are younger than those records.
+//! Such a version is one that the target has got from this bucket, and that this site neither holds nor has removed.
+//! `restored.rs` decides about a version whose removal may have left no record.
 
 use http::Method;
-use object_records::name::REMOVED_KEPT_DAYS;
 use object_records::replica::{ReplicaSource, ReplicaState};
 use object_records::version::{self, VersionName};
 use objects::{Etag, Failure, Tags, VersionStamp};
 use s3_client::{RemotePage, RemoteVersion, S3Error, VersionQuery};
 use types::{ObjectKey, UnixMillis};
 
+use super::restored::{AbsenceCause, absence_cause};
 use super::stored::StoredHeaders;
 use super::{OpenLink, SendError};
 use crate::target::TargetKind;
-
-/// A day is the allowance for the clocks.
-const PROVABLE_AGE_MAX_S: u64 = (REMOVED_KEPT_DAYS - 1) * 24 * 3600;
 
 /// A version that a fetch brings back.
 pub(crate) struct LaterVersion {
@@ -64,8 +61,10 @@ impl OpenLink {
             Ok(_) | Err(Failure::Replica(_)) => return Ok(RemoteFinding::Settled),
             Err(failure) => return Err(failure.into()),
         }
-        if self.clock.now().seconds().saturating_sub(stamp.date.seconds()) > PROVABLE_AGE_MAX_S {
-            return Ok(RemoteFinding::TooOld);
+        match absence_cause(&self.lost_spans, stamp.date, self.clock.now()) {
+            AbsenceCause::Restore => {}
+            AbsenceCause::Deletion => return Ok(RemoteFinding::Settled),
+            AbsenceCause::Unknown => return Ok(RemoteFinding::TooOld),
         }
         let head = self.reading(Method::HEAD, &listed.key, name);
         let reply = head.header("x-amz-checksum-mode", "ENABLED").answer().await?;
@@ -74,8 +73,10 @@ impl OpenLink {
             return Ok(RemoteFinding::Settled);
         }
         let mut tags = Tags::new();
-        if stored.has_tags() {
+        // A HEAD omits the tags and the lock for a key that may not read them. Only these requests are refused.
+        if !listed.is_marker {
             tags = self.request(Method::GET, &listed.key, name).tags().await?;
+            self.require_readable_lock(&listed.key, name).await?;
         }
         let rule = self.rules.deciding(&listed.key, &tags).pop();
         if !rule.is_some_and(|rule| !listed.is_marker || rule.sends_markers()) {
@@ -84,6 +85,27 @@ impl OpenLink {
         let source = ReplicaSource::stamped(name, stamp);
         let later = LaterVersion { key, source, len: listed.size, stored, tags };
         Ok(RemoteFinding::Later(Box::new(later)))
+    }
+
+    async fn require_readable_lock(&self, key: &str, name: VersionName) -> Result<(), S3Error> {
+        let ask_bucket =
+            async || match self.client.bucket(Method::GET).query("object-lock", "").send().await {
+                Ok(_) => Ok(true),
+                Err(error) if error.status() == Some(403) => Ok(true),
+                Err(error) if error.status() == Some(404) => Ok(false),
+                Err(error) => Err(error),
+            };
+        if !*self.may_lock.get_or_try_init(ask_bucket).await? {
+            return Ok(());
+        }
+        for setting in ["retention", "legal-hold"] {
+            match self.request(Method::GET, key, name).query(setting, "").send().await {
+                // The version has none, or the bucket has no lock.
+                Err(error) if matches!(error.status(), Some(400 | 404)) => {}
+                reply => drop(reply?),
+            }
+        }
+        Ok(())
     }
 
     /// `None` for a version that this site cannot have written under a link, such as a null version.

@@ -7,6 +7,7 @@ mod fetch;
 mod inspect;
 mod later;
 mod refill;
+mod restored;
 mod send;
 mod stored;
 
@@ -20,7 +21,7 @@ use objects::{Engine, ExportedVersion, Failure, Tags};
 use runtime::Clock;
 use s3_client::pace::BandwidthLimit;
 use s3_client::{BucketClient, S3Error, S3Request, Uploader};
-use tokio::sync::Semaphore;
+use tokio::sync::{OnceCell, Semaphore};
 use types::BucketId;
 
 use crate::error::ReplicationError;
@@ -49,6 +50,10 @@ pub(crate) struct OpenLink {
     limit: Option<Arc<BandwidthLimit>>,
     /// The places of long downloads.
     downloads: Semaphore,
+    /// What restores of this site have undone.
+    lost_spans: Vec<feed::LostSpan>,
+    /// Whether the target's bucket may have object lock.
+    may_lock: OnceCell<bool>,
 }
 
 /// The reason to look at a version.
@@ -127,6 +132,8 @@ impl Replication {
             turns: KeyTurns::default(),
             limit,
             downloads: Semaphore::new(STREAMS_MAX),
+            lost_spans: feed::read_lost_spans(&*self.feeds.kv).await?,
+            may_lock: OnceCell::new(),
         })
     }
 }

@@ -61,6 +61,10 @@ impl OpenLink {
         // A target without our ids makes each write current, so it takes versions only in their order.
         let is_too_late = !self.keeps_ids() && !is_head && reason != SendReason::Created;
         let is_confused = self.confuses(key).await?;
+        let may_overwrite = reason == SendReason::Scanned { revives: true };
+        if !is_too_late && !is_confused && !may_overwrite {
+            Box::pin(self.spare_forgotten_write(key, version)).await?;
+        }
         let Some(object) = version.object() else {
             if is_too_late || is_confused {
                 return Ok(SendOutcome::Skipped);

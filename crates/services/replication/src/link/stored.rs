@@ -113,6 +113,13 @@ impl StoredHeaders {
         })
     }
 
+    /// When the target stored it, on this site's clock.
+    pub(super) fn written_at(&self, now: UnixMillis) -> Option<UnixMillis> {
+        let their_now = UnixMillis::parse_rfc2822(self.text("date")).unwrap_or(now);
+        let age_ms = their_now.0.saturating_sub(self.date()?.0);
+        Some(UnixMillis(now.0.saturating_sub(age_ms)))
+    }
+
     /// Whether the ETags prove equal or different bytes. Under KMS, or with other parts, equal bytes get another ETag.
     pub(super) fn matches_etag(&self, own: Etag) -> Option<bool> {
         let stored = Etag::parse(self.text("etag").trim_matches('"'))?;

@@ -68,7 +68,12 @@ impl LinkSink {
             let Some((listed, outcome)) = checked else { continue };
             match outcome {
                 RemoteOutcome::Settled => {}
-                RemoteOutcome::TooOld => whole.too_old += 1,
+                RemoteOutcome::TooOld => {
+                    whole.too_old += 1;
+                    if fetches {
+                        whole.reasons.note("too old to fetch", &listed.key, &listed.version_id);
+                    }
+                }
                 RemoteOutcome::Counted => whole.later += 1,
                 RemoteOutcome::Fetched => {
                     for tally in [&mut *pass, &mut whole] {
@@ -108,6 +113,7 @@ impl LinkSink {
             Ok(RemoteFinding::TooOld) => return Ok(RemoteOutcome::TooOld),
             Ok(RemoteFinding::Later(_)) if !fetches => return Ok(RemoteOutcome::Counted),
             Ok(RemoteFinding::Later(later)) => later,
+            Err(VersionFault::Own(cause)) if fetches => return Ok(RemoteOutcome::Unfetched(cause)),
             Err(VersionFault::Own(cause)) => return Ok(RemoteOutcome::Uncompared(cause)),
             Err(VersionFault::Outage(cause)) => return Err(cause),
         };

@@ -1,9 +1,9 @@
 //! The queues, webhooks and NATS targets of all tenants, and their backlog.
 
+use control::SecretUrl;
 use control::buckets::event_targets::{
     AddEventTarget, ListEventTargets, RemoveEventTarget, ReplayEvents,
 };
-use control::metadata::SecretUrl;
 use serde_json::json;
 
 use super::paging::ListPage;

@@ -1,7 +1,7 @@
 //! The replication targets of all buckets, and their backlog.
 
+use control::SecretUrl;
 use control::buckets::links::{AddLink, FetchLink, ListLinks, RemoveLink, ResyncLink};
-use control::metadata::SecretUrl;
 use serde_json::json;
 use types::units::ByteSize;
 

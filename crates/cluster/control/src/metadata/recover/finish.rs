@@ -226,7 +226,7 @@ async fn fetch_from_targets(
 
     for link in &links {
         recovered.links.push(summary(link));
-        let unfetched = link.check.as_ref().map_or(0, |check| check.unfetched);
+        let unfetched = link.check.as_ref().map_or(0, |check| check.unfetched + check.too_old);
         if link.is_recovering() {
             let why = link.recovery_error().unwrap_or("it makes no progress");
             recovered.obstacles.push(format!("{} is not finished: {why}", title(link)));
@@ -243,7 +243,11 @@ fn title(link: &LinkInfo) -> String {
 }
 
 fn summary(link: &LinkInfo) -> String {
-    format!("{}: {}", title(link), link.recovery_summary().join(" "))
+    let sentences = link.recovery_summary();
+    if sentences.is_empty() {
+        return format!("{}: no version has come back", title(link));
+    }
+    sentences.join("; ")
 }
 
 async fn list_missing(

@@ -12,9 +12,8 @@ use kv::memory::Memory;
 use kv::{Batch, Kv, control};
 use runtime::Runtime;
 use runtime::disk::Disk;
-use tenancy::Keychain;
+use tenancy::{Keychain, Secret};
 use types::{BatchId, SessionId};
-use zeroize::Zeroizing;
 
 use super::backup::BackupFile;
 use crate::metadata::error::MetadataError;
@@ -43,7 +42,7 @@ pub(super) struct BackupKeyring {
 
 impl BackupKeyring {
     /// The text of `credentials.json`, if the cluster's record has it.
-    pub(super) fn root_keys(&self, record: &ClusterRecord) -> Option<Zeroizing<String>> {
+    pub(super) fn root_keys(&self, record: &ClusterRecord) -> Option<Secret> {
         recorded_root_keys(record, &self.keychain)
     }
 }

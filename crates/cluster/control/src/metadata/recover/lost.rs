@@ -20,7 +20,7 @@ pub struct MissingVersion {
     pub is_in_snapshot: bool,
 }
 
-/// Hears of each missing version. An error ends the listing.
+/// Receives each missing version. An error ends the listing.
 pub type OnMissing<'a> = &'a mut (dyn FnMut(MissingVersion) -> anyhow::Result<()> + Send);
 
 impl From<&LostVersion> for MissingVersion {

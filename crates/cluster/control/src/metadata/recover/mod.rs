@@ -1,6 +1,6 @@
 //! `undercroft recover`: the way back after the loss of a site.
 //!
-//! [`RecoveryPlan`] founds the cluster anew on one stopped machine, from a backup and the keyring. The operator starts it and
+//! [`RecoveryPlan`] rebuilds the cluster on one stopped machine, from a backup and the keyring. The operator starts it and
 //! joins the other machines. [`finish_recovery`] then brings the objects back, from old drives and from replication targets.
 //! [`Drill`] rehearses both in a spare directory.
 //!

@@ -19,8 +19,8 @@ use object_records::hold::{self, Adoption, Orphans, Switch};
 use runtime::Runtime;
 use runtime::disk::Disk;
 use serde::Serialize;
+use tenancy::Secret;
 use types::{NodeId, UnixMillis};
-use zeroize::Zeroizing;
 
 use super::backup::BackupFile;
 use super::keyring::{BackupKeyring, KeyringSources, Keyrings};
@@ -42,11 +42,11 @@ pub struct RecoveryPlan<'a> {
     keyring: Option<BackupKeyring>,
     /// Where the server will look for the keyring.
     keyring_home: PathBuf,
-    root_keys: Option<Zeroizing<String>>,
+    root_keys: Option<Secret>,
     takeover: DriveTakeover,
 }
 
-/// A cluster that was founded anew, and has not started yet.
+/// A cluster that was founded from a backup, and has not started yet.
 #[derive(Debug, Serialize)]
 pub struct Founded {
     /// The cluster's id, which it had before.
@@ -91,6 +91,9 @@ impl<'a> RecoveryPlan<'a> {
         let backup = BackupFile::verify(&*place.disk, file).or_outcome(UNCHANGED)?;
         let takeover = DriveTakeover::begin(&place.disk, data, &place.meta, backup.cluster())?;
         let keyring = keyrings.of(&backup, &place.runtime).await?;
+        if let (Some(own), Some(found)) = (&sources.own, &keyring) {
+            require_room_for_keyring(place, own, found)?;
+        }
         require_stopped_machines(place, &backup).await?;
 
         let root_keys = find_root_keys(place, &backup, keyring.as_ref(), &takeover)?;
@@ -143,7 +146,7 @@ impl<'a> RecoveryPlan<'a> {
 
         let files = MachineFiles::in_directory(disk.clone(), meta)?;
         if let Some(text) = &self.root_keys {
-            files.put(KEYS, text)?;
+            files.put(KEYS, text.expose())?;
         }
         // The operator's own file may be read-only.
         if let Some(found) = self.keyring.filter(|found| found.file != self.keyring_home) {
@@ -192,6 +195,21 @@ pub(super) async fn fill(
     Ok(forget_machines(kv, runtime).await?)
 }
 
+/// The file of `--keyring` may serve another cluster.
+fn require_room_for_keyring(
+    place: &StorePlace,
+    own: &Path,
+    found: &BackupKeyring,
+) -> Result<(), MetadataError> {
+    if !place.disk.exists(own).map_err(anyhow::Error::from)? {
+        return Ok(());
+    }
+    match host::keyring::read_saved(&*place.disk, own) {
+        Ok(present) if present.to_text() == found.keyring.to_text() => Ok(()),
+        _ => Err(MetadataError::KeyringInTheWay(own.display().to_string())),
+    }
+}
+
 /// Two living clusters with one backup's targets would overwrite each other's replicas. Silence proves nothing, so this only
 /// catches a mistake.
 async fn require_stopped_machines(
@@ -211,7 +229,7 @@ fn find_root_keys(
     backup: &BackupFile<'_>,
     keyring: Option<&BackupKeyring>,
     takeover: &DriveTakeover,
-) -> Result<Option<Zeroizing<String>>, MetadataError> {
+) -> Result<Option<Secret>, MetadataError> {
     let record = backup.cluster_record()?;
     if let Some(text) = keyring.and_then(|found| found.root_keys(&record)) {
         return Ok(Some(text));
@@ -226,7 +244,8 @@ fn find_root_keys(
         ..HomePaths::default()
     };
     // Files that do not open are put aside with the rest, and the result says that the keys are missing.
-    Ok(MachineFiles::load(place.disk.clone(), paths).ok().and_then(|files| files.get(KEYS)))
+    let files = MachineFiles::load(place.disk.clone(), paths).ok();
+    Ok(files.and_then(|files| files.get(KEYS)).map(|text| Secret::new(text.to_string())))
 }
 
 fn risks(takeover: &DriveTakeover, backup: &BackupFile<'_>) -> Result<Vec<String>, MetadataError> {
@@ -238,6 +257,13 @@ fn risks(takeover: &DriveTakeover, backup: &BackupFile<'_>) -> Result<Vec<String
         backup.cluster(),
         layout.drives.len()
     )];
+    if backup.machines()?.is_empty() {
+        risks.push(
+            "The former server had no --node-url, so this command cannot tell whether it still runs. Make sure that it is \
+             off."
+                .to_owned(),
+        );
+    }
     let empty: Vec<_> = takeover.empty_directories().map(|dir| dir.display().to_string()).collect();
     if !empty.is_empty() {
         risks.push(format!(

@@ -210,6 +210,42 @@ class Restore(Sites):
         self.assertEqual(self.descriptions(), before)
         self.assertEqual(self.unreadable(), [])
 
+    def test_a_plain_target_keeps_what_was_written_after_the_backup(self) -> None:
+        there = self.second_site()
+        line = Line(there.endpoint)
+        self.here.replicate(BUCKET, f"{line.url}/{BUCKET}", "--kind=s3")
+        self.put("deleted")
+        self.here.catch_up(BUCKET)
+        line.cut()
+        self.s3.delete_object(Bucket=BUCKET, Key="deleted")
+        self.put("replaced")
+        self.here.back_up()
+        line.heal()
+        for key in ("deleted", "replaced"):
+            self.put(key, b"new")
+        self.here.catch_up(BUCKET)
+
+        self.here.restore()
+        self.await_link(lambda link: link["failed"] == 2)
+        self.assertEqual([read(there.s3, key) for key in ("deleted", "replaced")], [b"new", b"new"])
+        self.here.ask("replicate", "resync", BUCKET, "--revive")
+        wait_for(lambda: read(there.s3, "replaced") == BODY, "the operator's choice")
+
+    def test_a_fetch_fails_while_it_may_not_read_a_lock(self) -> None:
+        there = self.second_site()
+        self.here.replicate(BUCKET, f"{there.endpoint}/{BUCKET}")
+        self.here.back_up()
+        self.put("held", ObjectLockLegalHoldStatus="ON")
+        self.here.catch_up(BUCKET)
+        self.here.restore()
+        deny = {"Effect": "Deny", "Principal": "*", "Action": "s3:GetObjectLegalHold", "Resource": f"arn:aws:s3:::{BUCKET}/*"}
+        there.s3.put_bucket_policy(Bucket=BUCKET, Policy=json.dumps({"Version": "2012-10-17", "Statement": [deny]}))
+        self.assertEqual(self.here.run("replicate", "fetch", BUCKET).returncode, 1)
+        self.assertEqual(versions(self.s3, BUCKET), [])
+        there.s3.delete_bucket_policy(Bucket=BUCKET)
+        self.here.ask("replicate", "fetch", BUCKET)
+        self.assertEqual(self.s3.get_object_legal_hold(Bucket=BUCKET, Key="held")["LegalHold"]["Status"], "ON")
+
     def add_strangers(self, there: MortalSite) -> None:
         """The target's own writes, and those of another source."""
         there.s3.put_object(Bucket=BUCKET, Key="in/theirs", Body=b"x")
