@@ -5,6 +5,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -26,6 +27,9 @@ use crate::health::{Findings, HealthCheck};
 
 /// The workers that trust the places in the records.
 const RESTING: [&str; 6] = ["repair-filer", "sweep", "scrub", "repair", "rebalance", "collect"];
+/// This worker deletes by rules, tags and locks that may have been changed after the backup. It rests until
+/// `meta reconcile`, so that the operator can repeat those changes first.
+const EXPIRING: &str = "lifecycle";
 const LOOK: Duration = Duration::from_millis(500);
 const LOOK_WITHOUT_SEARCH: Duration = Duration::from_secs(5);
 /// How long a command waits for machines and drives that may be starting.
@@ -75,13 +79,20 @@ impl ShardSearch {
         patience: Duration,
     ) -> Vec<Box<dyn Worker>> {
         // In doubt they rest until the worker's first step.
-        let is_over = self.state().await.is_ok_and(|state| state.adoption.is_none());
-        self.engine.set_adopting(!is_over);
+        let state = self.state().await.ok();
+        self.engine.set_adopting(state.as_ref().is_none_or(|state| state.adoption.is_some()));
+        let is_unreconciled = Arc::new(AtomicBool::new(state.is_none_or(|it| it.keeps_orphans)));
         let wrap = |worker: Box<dyn Worker>| -> Box<dyn Worker> {
-            match RESTING.contains(&worker.name()) {
-                true => Box::new(RestingWorker { worker, engine: self.engine.clone() }),
-                false => worker,
-            }
+            let rests: RestCondition = if RESTING.contains(&worker.name()) {
+                let engine = self.engine.clone();
+                Box::new(move || engine.is_adopting())
+            } else if worker.name() == EXPIRING {
+                let is_unreconciled = is_unreconciled.clone();
+                Box::new(move || is_unreconciled.load(Ordering::Relaxed))
+            } else {
+                return worker;
+            };
+            Box::new(RestingWorker { worker, rests })
         };
         let mut workers: Vec<_> = workers.into_iter().map(wrap).collect();
         let waits_until = self.runtime.clock.monotonic() + patience;
@@ -91,6 +102,7 @@ impl ShardSearch {
             waits_until,
             adopted: 0,
             may_have_note: true,
+            is_unreconciled,
         }));
         workers
     }
@@ -214,7 +226,7 @@ impl SearchState {
 #[async_trait::async_trait]
 impl HealthCheck for ShardSearch {
     async fn findings(&self) -> Option<Findings> {
-        const KEPT: &str = "since the restore, unreferenced shards are not deleted: run `undercroft \
+        const KEPT: &str = "since the restore, unreferenced shards are not deleted, and no object or item expires: run `undercroft \
                             recover` or `undercroft meta verify`, then `undercroft meta reconcile`";
         let state = self.state().await.ok()?;
         let notes = Vec::from_iter(state.keeps_orphans.then(|| KEPT.to_owned()));
@@ -229,6 +241,7 @@ struct SearchWorker {
     waits_until: Duration,
     adopted: u64,
     may_have_note: bool,
+    is_unreconciled: Arc<AtomicBool>,
 }
 
 impl SearchWorker {
@@ -236,6 +249,7 @@ impl SearchWorker {
         let (search, node) = (&self.search, self.node);
         let SearchState { keeps_orphans, adoption, present, absent, awaits_joining } =
             search.state().await?;
+        self.is_unreconciled.store(keeps_orphans, Ordering::Relaxed);
         if !keeps_orphans && std::mem::take(&mut self.may_have_note) {
             let (disk, note) = (search.disk.clone(), search.note.clone());
             // Most machines have none, and a hanging disk must not hold the worker up.
@@ -305,10 +319,12 @@ impl Worker for SearchWorker {
     }
 }
 
-/// A worker that takes no step during the search.
+type RestCondition = Box<dyn Fn() -> bool + Send + Sync>;
+
+/// A worker that takes no step while a condition holds.
 struct RestingWorker {
     worker: Box<dyn Worker>,
-    engine: Engine,
+    rests: RestCondition,
 }
 
 #[async_trait::async_trait]
@@ -326,7 +342,7 @@ impl Worker for RestingWorker {
     }
 
     async fn step(&mut self) -> Result<Progress, String> {
-        if self.engine.is_adopting() { Ok(Progress::Idle(LOOK)) } else { self.worker.step().await }
+        if (self.rests)() { Ok(Progress::Idle(LOOK)) } else { self.worker.step().await }
     }
 
     fn round_asked(&mut self) {

@@ -11,6 +11,7 @@ use kv::{Batch, Cursor, Direction, Entry, Guard, Key, KeyRange, Slices, Write};
 use types::{Revision, TableId, limits};
 
 use super::cached_table::{CachedTable, ENTRY_MAX_BYTES};
+use super::restored::is_unreconciled;
 use super::{Engine, Inner};
 use crate::definition::Definition;
 use crate::error::{Failure, UpdateTableError};
@@ -147,7 +148,7 @@ impl Inner {
         let mut due = Cursor::live(&*self.config.kv, due).page_entries(EXPIRED_AT_ONCE);
         let mut failed = None;
         // A page of which no item can be removed must not block later pages.
-        while due.peek().await?.is_some() {
+        while due.peek().await?.is_some() && !is_unreconciled(&*self.config.kv).await? {
             let page = due.next_some(EXPIRED_AT_ONCE).await?;
             let done = join_all(page.iter().map(|entry| self.expire_one(known, entry))).await;
             match done.iter().flatten().sum() {

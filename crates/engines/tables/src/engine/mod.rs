@@ -14,6 +14,7 @@ mod log;
 mod policies;
 mod quota;
 mod read;
+mod restored;
 mod sealing;
 mod sizes;
 mod spreading;

@@ -6,7 +6,7 @@ use object_records::version::Version;
 use types::UnixMillis;
 
 use super::inspect::HeadAnswer;
-use super::{OpenLink, SendError};
+use super::{OpenLink, SendError, SendReason};
 
 /// A day is the allowance for the clocks.
 const PROVABLE_AGE_MAX_MS: u64 = (REMOVED_KEPT_DAYS - 1) * 24 * 3600 * 1000;
@@ -37,13 +37,17 @@ pub(super) fn absence_cause(spans: &[LostSpan], date: UnixMillis, now: UnixMilli
         _ => AbsenceCause::Unknown,
     };
     for (index, span) in spans.iter().enumerate().rev() {
-        let Some(from) = span.from_ms else { return provable_since(date) };
         // The last span has no end, because a wrong clock may have dated the restore.
         let is_last = index + 1 == spans.len();
         let is_before_end = is_last || date.0 <= span.until_ms.0 + MACHINE_SKEW_MS;
-        if date.0 + MACHINE_SKEW_MS >= from.0 && is_before_end {
+        match span.from_ms {
+            _ if !is_before_end => {}
+            None => return provable_since(date),
             // It can have been fetched and deleted only since the restore.
-            return provable_since(span.until_ms.max(date));
+            Some(from) if date.0 + MACHINE_SKEW_MS >= from.0 => {
+                return provable_since(span.until_ms.max(date));
+            }
+            Some(_) => {}
         }
     }
     if spans.is_empty() { provable_since(date) } else { AbsenceCause::Deletion }
@@ -61,24 +65,37 @@ fn is_forgotten_successor(spans: &[LostSpan], date: UnixMillis, written_at: Unix
 impl OpenLink {
     /// Refuses to send a version from before a restore over an object that the target has got since the backup. A target
     /// without our ids has one current object for a key, so the old version or marker would take its place.
+    ///
+    /// Returns the reason under which the delivery goes on.
     pub(super) async fn spare_forgotten_write(
         &self,
         key: &str,
         version: &Version,
-    ) -> Result<(), SendError> {
+        reason: SendReason,
+    ) -> Result<SendReason, SendError> {
         let date = version.last_modified();
         if self.keeps_ids() || self.lost_spans.iter().all(|span| date > span.until_ms) {
-            return Ok(());
+            return Ok(reason);
         }
-        let HeadAnswer::Object(stored) = self.look_for(key, version).await? else { return Ok(()) };
-        if version.object().is_some_and(|object| stored.matches_bytes(object) == Some(true)) {
-            return Ok(());
-        }
+        let HeadAnswer::Object(stored) = self.look_for(key, version).await? else {
+            return Ok(reason);
+        };
         // An object without a date may be of any time.
         let is_successor = stored
             .written_at(self.clock.now())
             .is_none_or(|at| is_forgotten_successor(&self.lost_spans, date, at));
-        if is_successor { Err(SendError::Impossible(NEWER_AT_TARGET)) } else { Ok(()) }
+        if !is_successor {
+            return Ok(reason);
+        }
+        let is_equal = version.object().is_some_and(|object| {
+            stored.matches_bytes(object) == Some(true) && stored.has_headers(&object.headers)
+        });
+        match reason {
+            _ if !is_equal => Err(SendError::Impossible(NEWER_AT_TARGET)),
+            // An upload would give the object a new date, and the key's next old version would then replace it.
+            SendReason::Created => Ok(SendReason::Scanned { revives: false }),
+            SendReason::Changed | SendReason::Scanned { .. } => Ok(reason),
+        }
     }
 }
 
@@ -110,6 +127,7 @@ mod tests {
             (&[span(Some(10), 0)], 11, 12, Restore),
             (&[span(None, 12)], 5, 13, Restore),
             (&[span(None, 300)], 5, 301, Unknown),
+            (&[span(None, 12), span(Some(20), 22)], 15, 23, Deletion),
             (&[], 5, 13, Restore),
         ] {
             assert_eq!(absence_cause(spans, day(date), day(now)), cause, "day {date} on day {now}");

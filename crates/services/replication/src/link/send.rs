@@ -57,13 +57,13 @@ impl OpenLink {
         let is_revival = reason == SendReason::Created
             && version.replication().revived_at.is_some()
             && self.target.kind == TargetKind::Undercroft;
-        let reason = if is_revival { SendReason::Scanned { revives: true } } else { reason };
+        let mut reason = if is_revival { SendReason::Scanned { revives: true } } else { reason };
         // A target without our ids makes each write current, so it takes versions only in their order.
         let is_too_late = !self.keeps_ids() && !is_head && reason != SendReason::Created;
         let is_confused = self.confuses(key).await?;
         let may_overwrite = reason == SendReason::Scanned { revives: true };
         if !is_too_late && !is_confused && !may_overwrite {
-            Box::pin(self.spare_forgotten_write(key, version)).await?;
+            reason = Box::pin(self.spare_forgotten_write(key, version, reason)).await?;
         }
         let Some(object) = version.object() else {
             if is_too_late || is_confused {

@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import time
 import unittest
 from typing import Any
 
@@ -218,11 +219,13 @@ class Restore(Sites):
         self.here.catch_up(BUCKET)
         line.cut()
         self.s3.delete_object(Bucket=BUCKET, Key="deleted")
+        # The first of these has the bytes of the later write, and must not open the way for the second.
+        self.put("replaced", b"new")
         self.put("replaced")
         self.here.back_up()
         line.heal()
-        for key in ("deleted", "replaced"):
-            self.put(key, b"new")
+        self.put("deleted", b"new")
+        self.put("replaced", b"new")
         self.here.catch_up(BUCKET)
 
         self.here.restore()
@@ -245,6 +248,25 @@ class Restore(Sites):
         there.s3.delete_bucket_policy(Bucket=BUCKET)
         self.here.ask("replicate", "fetch", BUCKET)
         self.assertEqual(self.s3.get_object_legal_hold(Bucket=BUCKET, Key="held")["LegalHold"]["Status"], "ON")
+
+    def test_nothing_expires_until_the_restore_is_reconciled(self) -> None:
+        tables = client("dynamodb", f"http://127.0.0.1:{self.here.ports['tables']}")
+        schema = {"AttributeDefinitions": [{"AttributeName": "k", "AttributeType": "S"}], "KeySchema": [{"AttributeName": "k", "KeyType": "HASH"}]}
+        self.here.back_up()
+        self.here.restore()
+        tables.create_table(TableName="items", BillingMode="PAY_PER_REQUEST", **schema)
+        tables.update_time_to_live(TableName="items", TimeToLiveSpecification={"Enabled": True, "AttributeName": "t"})
+        tables.put_item(TableName="items", Item={"k": {"S": "due"}, "t": {"N": str(int(time.time()) - 3600)}})
+        self.put("due")
+        rule = {"Status": "Enabled", "Filter": {"Prefix": ""}, "Expiration": {"Date": "2020-01-01T00:00:00Z"}}
+        self.s3.put_bucket_lifecycle_configuration(Bucket=BUCKET, LifecycleConfiguration={"Rules": [rule]})
+        # A start makes both workers look at once.
+        self.here.stop()
+        self.here.start()
+        self.here.ask("meta", "verify")
+        self.assertEqual((read(self.s3, "due"), tables.scan(TableName="items")["Count"]), (BODY, 1))
+        self.here.ask("meta", "reconcile", "--yes")
+        wait_for(lambda: read(self.s3, "due") is None and not tables.scan(TableName="items")["Count"], "both to expire")
 
     def add_strangers(self, there: MortalSite) -> None:
         """The target's own writes, and those of another source."""

@@ -67,6 +67,8 @@ class Site(Machine):
         self._choose_database("restored")
         self.attempt("meta", "restore", backup, "--yes")
         self.start()
+        # Lifecycle rests until then.
+        self.ask("meta", "reconcile", "--yes")
 
     def new_key(self) -> sigv4.Identity:
         key = self.ask("key", "create", "--root")
