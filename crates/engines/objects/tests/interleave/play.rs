@@ -159,7 +159,7 @@ pub async fn play(scene: &Scene, chooser: &mut dyn Chooser, trace: &mut Trace) {
     world.quiesce().await;
     let events: Vec<Event> = actors.iter().filter_map(event).collect();
     let dead: Vec<usize> = (0..scene.engines).filter(ends).collect();
-    truth::check(&mut world, &dead, &start, &events).await;
+    Box::pin(truth::check(&mut world, &dead, &start, &events)).await;
 }
 
 fn event(actor: &Actor) -> Option<Event> {

@@ -316,6 +316,8 @@ def is_refused(request: Step) -> bool:
 def main() -> None:
     subjects = (objects, versions, lifecycle, snapshots, replication, queues, reports, tables, identities, operations)
     steps = {name: step for subject in subjects for name, step in subject().items()}
+    # Nothing expires before this step.
+    steps = {"meta reconcile": steps.pop("meta reconcile")} | steps
     marked = bucket("marked", is_versioned=True)
     with open(DRIVE / "filler", "wb") as filler:
         os.posix_fallocate(filler.fileno(), 0, free_bytes() - LEFT_BYTES)
