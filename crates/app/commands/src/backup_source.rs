@@ -14,7 +14,7 @@ use crate::operator::remote_keys::RemoteKey;
 /// The flags for a backup that lies on an S3 server.
 #[derive(Clone, Debug, Default, Args)]
 pub struct BackupSourceArgs {
-    /// File with the key for a backup on an S3 server, as ID:SECRET. [default: the key of the AWS CLI]
+    /// File with the key for a backup on S3, as ID:SECRET. [default: the key that the AWS CLI would use]
     #[arg(long, value_name = "FILE", env = "UNDERCROFT_BACKUP_KEY_FILE")]
     backup_key_file: Option<PathBuf>,
     /// PEM file with additional CAs for that server.

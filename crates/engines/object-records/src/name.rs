@@ -200,7 +200,7 @@ mod tests {
             was_unreadable: true,
             ..record
         };
-        golden(&dated, &format!("{bytes}3004"));
+        golden(&dated, &format!("{bytes}30043801"));
         let key = key(Place { home: Home::of(BucketId::new(3)), key: "a" }, name);
         let expected = [&b"\x15\0\0\0\0\0\0\0\x03a\0\x01"[..], &[0; 15], &[7]].concat();
         assert_eq!(key.as_bytes()[key::HEAD_LEN - 1..], expected);

@@ -42,9 +42,9 @@ pub struct RecoverArgs {
     /// Keyring file, if `serve` uses --keyring.
     #[arg(long, value_name = "FILE", env = "UNDERCROFT_KEYRING")]
     keyring: Option<PathBuf>,
-    /// Only rehearse, in this spare directory, and report what would come back.
+    /// Only rehearse, in this spare directory.
     ///
-    /// The drill reads the replication targets and writes nowhere else. It ignores the store of the settings.
+    /// The drill reports what would come back. It reads the replication targets and writes nowhere else. It ignores the store of the settings.
     #[arg(long, value_name = "DIR", requires = "backup")]
     drill: Option<PathBuf>,
     /// Old drive for the drill to read; repeat it for each drive.

@@ -26,7 +26,7 @@ use crate::metadata::ledger::Ledger;
 /// Conflicts over its tasks after which a blob's copies are given up.
 const CONFLICTS_MAX: usize = 4;
 /// A blob usually takes five guards and writes.
-const BLOBS_PER_BATCH: usize = SMALL_BATCH_MAX_OPS / 5;
+const BLOBS_PER_BATCH: usize = (SMALL_BATCH_MAX_OPS - 2) / 5;
 
 /// New copies whose commit has an unknown outcome.
 pub(super) struct Doubt {

@@ -94,7 +94,8 @@ impl kv::interpose::Interposer for Rival {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn small_blobs_share_commits_and_a_conflict_repeats_only_its_blob() {
-    const BLOBS: u64 = 38;
+    // Two full batches.
+    const BLOBS: u64 = 36;
     let world = damaged(BLOBS, 1).await;
     let rival = Arc::new(Rival { engine: world.engine.clone(), batches: AtomicU64::new(0) });
     let kv = kv::interpose::Interposed::new(world.kv.clone(), rival.clone());
