@@ -382,10 +382,10 @@ mod tests {
             self.message(metadata::FindOrphans, json!({ "do": "reconcile", "settle": null }));
             let request = metadata::ReleaseOrphans { sessions: [SessionId::new(10)].into() };
             self.message(request, json!({ "do": "reconcile", "settle": ["000000000000000a"] }));
-            self.message(metadata::GetRecovery, json!({ "do": "get_recovery" }));
-            self.message(metadata::SearchDrives, json!({ "do": "search_drives" }));
-            let message = json!({ "do": "list_missing", "from": "x" });
-            self.message(metadata::ListMissing { from: Some(x()) }, message);
+            self.fleet(metadata::GetRecovery, "get_recovery", Value::Null);
+            self.fleet(metadata::SearchDrives, "search_drives", Value::Null);
+            let request = metadata::ListMissing { from: Some(x()) };
+            self.fleet(request, "list_missing", json!({ "from": "x" }));
         }
     }
 
