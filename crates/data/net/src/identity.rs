@@ -205,7 +205,7 @@ impl Validity {
             certificate.verify_for_usage(&[], &[], &[], at, usage, None, None).map(drop)
         };
         let millis = |time: UnixTime| UnixMillis(time.as_secs().saturating_mul(1000));
-        // The library tells when a life begins and ends to whoever asks about a time before and behind it.
+        // The library exposes the dates only in its errors, so verify at the earliest and at the latest time.
         match (judged(Duration::ZERO), judged(Duration::MAX)) {
             (
                 Err(webpki::Error::CertNotValidYet { not_before, .. }),

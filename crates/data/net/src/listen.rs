@@ -136,7 +136,7 @@ impl Serving {
         self.server.answerer(caller.node(), service)
     }
 
-    /// Returns when `caller` is refused. Whoever was refused before it came has the time to hear so.
+    /// Waits until `caller` is refused. It sleeps first, so that a refusal can reach the caller before the connection closes.
     pub(crate) async fn refused(&self, caller: &Caller) -> Refusal {
         loop {
             self.clock.sleep(ADMISSION_EVERY).await;

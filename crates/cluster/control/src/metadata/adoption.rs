@@ -251,7 +251,8 @@ impl SearchWorker {
             search.state().await?;
         self.is_unreconciled.store(keeps_orphans, Ordering::Relaxed);
         if !keeps_orphans && std::mem::take(&mut self.may_have_note) {
-            let (disk, note) = (search.disk.clone(), search.note.clone());
+            let disk = search.disk.clone();
+            let note = search.note.clone();
             // Most machines have none, and a hanging disk must not hold the worker up.
             drop(on_thread("recovery-note", move || disk.remove(&note)));
         }
