@@ -38,6 +38,18 @@ pub struct Space {
     pub available: u64,
 }
 
+/// The length and modification time of a file or directory. Compare stamps for equality only: clocks jump.
+///
+/// A write to a file, or a change of the names in a directory, changes the stamp. Bit rot does not, and neither may a
+/// change within one tick of the file system's clock after the previous one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stamp {
+    /// Length in bytes.
+    pub len: u64,
+    /// Nanoseconds since 1970-01-01 UTC, modulo 2^64.
+    pub modified_ns: u64,
+}
+
 /// A disk: a tree of files. Paths are as the operating system takes them.
 pub trait Disk: Send + Sync + 'static {
     /// Makes a new file for reading and writing; an existing one is `AlreadyExists`.
@@ -72,6 +84,16 @@ pub trait Disk: Send + Sync + 'static {
     fn device(&self, path: &Path) -> io::Result<Option<u64>> {
         self.exists(path).map(|_| None)
     }
+
+    /// Whether the device under `path` reports that it rotates; `None` if unknown, as for ZFS, Btrfs or NFS.
+    /// Virtual disks often report it wrongly, so only speed may depend on the answer.
+    fn rotates(&self, path: &Path) -> Option<bool> {
+        let _ = path;
+        None
+    }
+
+    /// The stamp of a file or directory. Reads its inode and none of its contents.
+    fn stamp(&self, path: &Path) -> io::Result<Stamp>;
 
     /// Bytes that a file takes up: its holes take up none, where the disk knows of them.
     fn allocated(&self, path: &Path) -> io::Result<u64> {
@@ -137,7 +159,12 @@ pub trait File: Send + Sync + 'static {
     /// Cuts or extends (with zeroes) to `len`.
     fn set_len(&self, len: u64) -> io::Result<()>;
 
-    /// Gives the blocks of a range back to the file system; it reads as zeroes afterwards.
+    /// Allocates the blocks of a range, so that later writes fill one extent. The length and the bytes stay as they are.
+    /// File systems that cannot do this answer `Unsupported`.
+    fn preallocate(&self, offset: u64, len: u64) -> io::Result<()>;
+
+    /// Gives the blocks of a range back to the file system; it reads as zeroes afterwards. The file keeps its
+    /// [`Stamp`] where the system allows that.
     /// File systems that cannot do this answer `Unsupported`.
     fn punch_hole(&self, offset: u64, len: u64) -> io::Result<()>;
 

@@ -13,6 +13,7 @@ pub fn run(disk: &dyn Disk, dir: &Path) {
     names(disk, &dir.join("names"));
     bytes(disk, &dir.join("bytes"));
     locks(disk, &dir.join("locks"));
+    stamps(disk, &dir.join("stamps"));
     space(disk, dir);
 }
 
@@ -189,6 +190,25 @@ fn holes(file: &dyn File) {
         Err(error) => assert_eq!(error.kind(), ErrorKind::Unsupported),
     }
     assert_eq!(file.len().expect("a length"), block.len() as u64);
+}
+
+fn stamps(disk: &dyn Disk, dir: &Path) {
+    disk.create_dir_all(dir).expect("made");
+    let path = dir.join("file");
+    assert_eq!(kind(disk.stamp(&path)), Some(ErrorKind::NotFound));
+    put(disk, &path, &[7; 20_000]);
+    let written = disk.stamp(&path).expect("a stamp");
+    assert_eq!(written.len, 20_000);
+    assert_eq!(disk.stamp(dir).expect("a stamp"), disk.stamp(dir).expect("a stamp"));
+    let file = disk.open(&path, true).expect("opened");
+    if file.punch_hole(4096, 8192).is_ok() {
+        assert_eq!(disk.stamp(&path).expect("a stamp"), written);
+    }
+    let bytes = contents(disk, &path);
+    if let Err(error) = file.preallocate(0, 100_000) {
+        assert_eq!(error.kind(), ErrorKind::Unsupported);
+    }
+    assert!(contents(disk, &path) == bytes, "preallocation keeps the length and the bytes");
 }
 
 fn locks(disk: &dyn Disk, dir: &Path) {

@@ -7,7 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::{Call, Disk, Entry, File, Lock, Space};
+use super::{Call, Disk, Entry, File, Lock, Space, Stamp};
 
 /// Intercepts the calls to a disk and to its open files. By default every call passes unchanged.
 pub trait Interposer: Send + Sync + 'static {
@@ -97,6 +97,10 @@ impl<I: Interposer> Disk for Interposed<I> {
         self.by.space(&*self.inner, path)
     }
 
+    fn stamp(&self, path: &Path) -> io::Result<Stamp> {
+        self.by.intercept(Call::Stamp, path, || self.inner.stamp(path))
+    }
+
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>> {
         self.by.intercept(Call::Lock, path, || self.inner.lock(path))
     }
@@ -139,6 +143,10 @@ impl<I: Interposer> File for InterposedFile<I> {
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.by.intercept(Call::SetLen, &self.path, || self.inner.set_len(len))
+    }
+
+    fn preallocate(&self, offset: u64, len: u64) -> io::Result<()> {
+        self.by.intercept(Call::Preallocate, &self.path, || self.inner.preallocate(offset, len))
     }
 
     fn punch_hole(&self, offset: u64, len: u64) -> io::Result<()> {

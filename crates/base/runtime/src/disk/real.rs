@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use rustix::buffer::spare_capacity;
 use rustix::fs::FlockOperation;
 
-use super::{Disk, Entry, File, Lock, Space};
+use super::{Disk, Entry, File, Lock, Space, Stamp};
 
 /// Files of the operating system.
 #[derive(Clone, Copy, Debug, Default)]
@@ -142,6 +142,19 @@ impl Disk for RealDisk {
         Ok(Some(fs::metadata(path)?.dev()))
     }
 
+    fn rotates(&self, path: &Path) -> Option<bool> {
+        let device = fs::metadata(path).ok()?.dev();
+        let number = format!("{}:{}", rustix::fs::major(device), rustix::fs::minor(device));
+        rotates_in_sysfs(&Path::new("/sys/dev/block").join(number))
+    }
+
+    fn stamp(&self, path: &Path) -> io::Result<Stamp> {
+        let metadata = fs::metadata(path)?;
+        let whole_ns = metadata.mtime().wrapping_mul(1_000_000_000);
+        let modified_ns = whole_ns.wrapping_add(metadata.mtime_nsec()) as u64;
+        Ok(Stamp { len: metadata.len(), modified_ns })
+    }
+
     fn allocated(&self, path: &Path) -> io::Result<u64> {
         // In units of 512 bytes, whatever the file system's own are.
         Ok(fs::symlink_metadata(path)?.blocks().saturating_mul(512))
@@ -162,6 +175,13 @@ impl Disk for RealDisk {
     fn exists(&self, path: &Path) -> io::Result<bool> {
         path.try_exists()
     }
+}
+
+/// Reads the flag of the block device at `entry`. A partition has no queue of its own: its parent is the disk.
+fn rotates_in_sysfs(entry: &Path) -> Option<bool> {
+    let read = |name| fs::read_to_string(entry.join(name));
+    let flag = read("queue/rotational").or_else(|_| read("../queue/rotational")).ok()?;
+    Some(flag.trim() == "1")
 }
 
 /// The directory of a name that somebody else made may not be ours to open.
@@ -250,6 +270,22 @@ impl File for RealFile {
         self.0.set_len(len)
     }
 
+    fn preallocate(&self, offset: u64, len: u64) -> io::Result<()> {
+        if len == 0 {
+            return Ok(());
+        }
+        #[cfg(target_os = "linux")]
+        {
+            let flags = rustix::fs::FallocateFlags::KEEP_SIZE;
+            rustix::fs::fallocate(&self.0, flags, offset, len).map_err(Into::into)
+        }
+        #[cfg(not(target_os = "linux"))]
+        {
+            let _ = offset;
+            Err(io::ErrorKind::Unsupported.into())
+        }
+    }
+
     fn punch_hole(&self, offset: u64, len: u64) -> io::Result<()> {
         if len == 0 {
             return Ok(());
@@ -258,7 +294,11 @@ impl File for RealFile {
         {
             let flags =
                 rustix::fs::FallocateFlags::PUNCH_HOLE | rustix::fs::FallocateFlags::KEEP_SIZE;
-            rustix::fs::fallocate(&self.0, flags, offset, len).map_err(Into::into)
+            let modified = self.0.metadata()?.modified()?;
+            rustix::fs::fallocate(&self.0, flags, offset, len)?;
+            // Only the file's owner may set the time. The hole is there in any case.
+            let _ = self.0.set_modified(modified);
+            Ok(())
         }
         #[cfg(not(target_os = "linux"))]
         {
@@ -345,6 +385,22 @@ mod tests {
         RealDisk.create(&path).expect("made").set_len(64 << 20).expect("a hole");
         assert!(RealDisk.allocated(&path).expect("known") < 1 << 20);
         assert!(RealDisk.used(dir.path()).expect("known") < 1 << 20);
+    }
+
+    #[test]
+    fn a_partition_rotates_if_its_disk_does() {
+        let sys = tempfile::tempdir().expect("a directory");
+        for (disk, flag) in [("sda", "1\n"), ("nvme0n1", "0\n")] {
+            let disk = sys.path().join(disk);
+            RealDisk.create_dir_all(&disk.join("queue")).expect("made");
+            RealDisk.create_dir_all(&disk.join("part")).expect("made");
+            let file = RealDisk.create(&disk.join("queue/rotational")).expect("made");
+            file.write_at(&[io::IoSlice::new(flag.as_bytes())], 0).expect("written");
+        }
+        std::os::unix::fs::symlink("sda/part", sys.path().join("8:1")).expect("a link");
+        let entries = ["sda", "8:1", "nvme0n1/part", "0:41"];
+        let found = entries.map(|entry| rotates_in_sysfs(&sys.path().join(entry)));
+        assert_eq!(found, [Some(true), Some(true), Some(false), None]);
     }
 
     #[test]

@@ -5,6 +5,7 @@
 //! and torn by sector, unsynced names come and go. Not a model of speed.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::{Condvar, Mutex};
 
-use super::{DIRECT_ALIGN_BYTES, Disk, Entry, File, Lock, Space};
+use super::{DIRECT_ALIGN_BYTES, Disk, Entry, File, Lock, Space, Stamp};
 
 mod inode;
 
@@ -32,12 +33,14 @@ pub enum Call {
     Space,
     Lock,
     Exists,
+    Stamp,
     IsAt,
     Read,
     Write,
     Sync,
     Len,
     SetLen,
+    Preallocate,
     Punch,
 }
 
@@ -537,6 +540,24 @@ impl Disk for SimDisk {
         Ok(Space { total, available: total - self.shared.used.load(Ordering::SeqCst).min(total) })
     }
 
+    /// The number of a file's last write stands for its time, and a hash of its names for a directory's.
+    fn stamp(&self, path: &Path) -> io::Result<Stamp> {
+        self.enter(Call::Stamp)?;
+        let names = self.shared.names.lock();
+        match names.current.get(path).ok_or(io::ErrorKind::NotFound)? {
+            Node::File(inode) => Ok(inode.lock().stamp()),
+            Node::Dir => {
+                let mut hasher = DefaultHasher::new();
+                let later = names.current.range(path.to_owned()..).map(|(name, _)| name);
+                let below = later.take_while(|name| name.starts_with(path));
+                for name in below.filter(|name| name.parent() == Some(path)) {
+                    name.hash(&mut hasher);
+                }
+                Ok(Stamp { len: 0, modified_ns: hasher.finish() })
+            }
+        }
+    }
+
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>> {
         self.enter(Call::Lock)?;
         let mut names = self.shared.names.lock();
@@ -618,14 +639,22 @@ impl SimFile {
         if self.shared.epoch.load(Ordering::SeqCst) != self.epoch {
             return Err(io::Error::other("the power has failed since this file was opened"));
         }
-        if !self.writable && matches!(call, Call::Write | Call::SetLen | Call::Punch) {
+        let is_change =
+            matches!(call, Call::Write | Call::SetLen | Call::Preallocate | Call::Punch);
+        if is_change && !self.writable {
             return Err(io::ErrorKind::PermissionDenied.into());
         }
         self.shared.enter(call)
     }
 
+    fn touch(&self) {
+        let call = self.shared.control.lock().calls;
+        self.inode.lock().touch(call);
+    }
+
     /// Writes `data`, which takes room.
     fn put(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        self.touch();
         let mut inode = self.inode.lock();
         let fresh = inode.unallocated(offset, data.len() as u64);
         self.shared.allocate(fresh * BLOCK_BYTES)?;
@@ -705,9 +734,15 @@ impl File for SimFile {
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.enter(Call::SetLen)?;
+        self.touch();
         let freed = self.inode.lock().set_len(len);
         self.shared.release(freed * BLOCK_BYTES);
         Ok(())
+    }
+
+    /// This disk has no extents, so blocks take room only when they are written.
+    fn preallocate(&self, _offset: u64, _len: u64) -> io::Result<()> {
+        self.enter(Call::Preallocate)
     }
 
     fn punch_hole(&self, offset: u64, len: u64) -> io::Result<()> {

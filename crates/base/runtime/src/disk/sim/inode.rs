@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::disk::Stamp;
 use crate::{Entropy, SimEntropy};
 
 /// Unit of allocation and of holes, in bytes.
@@ -59,11 +60,22 @@ pub(super) struct Inode {
     blocks: BTreeSet<u64>,
     /// It has no name any more, and its room was given back.
     disowned: bool,
+    /// It survives a crash even if the bytes of that write do not.
+    modified: u64,
 }
 
 impl Inode {
     pub(super) fn len(&self) -> u64 {
         self.current.len() as u64
+    }
+
+    pub(super) fn stamp(&self) -> Stamp {
+        Stamp { len: self.len(), modified_ns: self.modified }
+    }
+
+    /// Records that the disk's call with this number changes the file. A fork counts its calls from 0.
+    pub(super) fn touch(&mut self, call: u64) {
+        self.modified = call.max(self.modified + 1);
     }
 
     pub(super) fn read(&self, buffer: &mut [u8], offset: u64) -> usize {
@@ -173,7 +185,7 @@ impl Inode {
     pub(super) fn durable(&self) -> Self {
         let blocks = (0..(self.durable.len() as u64).div_ceil(BLOCK_BYTES)).collect();
         let (current, durable) = (self.durable.clone(), self.durable.clone());
-        Self { current, durable, blocks, ..Self::default() }
+        Self { current, durable, blocks, modified: self.modified, ..Self::default() }
     }
 
     /// What the power failure leaves becomes the state.
