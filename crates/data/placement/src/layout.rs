@@ -1,6 +1,6 @@
 //! The layout: which drives the cluster has. Data and its rules; the choosing is in `rank`.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
 use serde::{Deserialize, Serialize};
 use types::{BlobId, DriveId, ErrorKind, NodeId};
@@ -25,6 +25,8 @@ pub struct Layout {
     pub overrides: Vec<Override>,
     /// The drives that left last, oldest first. A start admits neither them nor their empty mount points.
     pub removed: Vec<RemovedDrive>,
+    /// The drives that an operator has dedicated to metadata. The mark outlasts a drain; their role keeps shards away.
+    pub dedicated: BTreeSet<DriveId>,
 }
 
 /// A drive that has left the layout.
@@ -74,6 +76,13 @@ pub enum DriveRole {
     Metadata,
     /// Counts as lost: its copies are made again elsewhere.
     Out,
+}
+
+impl DriveRole {
+    /// Whether rebalancing moves all shards off a drive in this role.
+    pub const fn sheds_shards(self) -> bool {
+        matches!(self, Self::Draining | Self::Metadata)
+    }
 }
 
 /// In one placement group, use one drive instead of another.
@@ -142,6 +151,7 @@ impl Layout {
             groups: Self::GROUPS_DEFAULT,
             overrides: Vec::new(),
             removed: Vec::new(),
+            dedicated: BTreeSet::new(),
         }
     }
 
@@ -193,6 +203,16 @@ impl Layout {
         self.drives.iter().zip(self.drives.iter().skip(1)).any(|(a, b)| a.tier != b.tier)
     }
 
+    /// The speed of `drive` as a place for metadata: 0 if it is dedicated, else 1 to 3 for hot, warm and cold.
+    pub fn speed_rank(&self, drive: &Drive) -> u8 {
+        match drive.tier {
+            _ if self.dedicated.contains(&drive.id) => 0,
+            DriveTier::Hot => 1,
+            DriveTier::Warm => 2,
+            DriveTier::Cold => 3,
+        }
+    }
+
     /// The nodes that drives of this layout are attached to, in order, each once.
     pub fn nodes(&self) -> Vec<NodeId> {
         let mut nodes: Vec<NodeId> = self.drives.iter().map(|drive| drive.node).collect();
@@ -227,6 +247,7 @@ impl Layout {
         });
         next.removed.drain(..next.removed.len().saturating_sub(Self::REMOVED_MAX));
         next.drives.retain(|drive| drive.id != id);
+        next.dedicated.remove(&id);
         next.overrides.retain(|change| change.from != id && change.to != id);
         Ok(next)
     }
@@ -320,13 +341,15 @@ struct Wire {
     overrides: Vec<Override>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     removed: Vec<RemovedDrive>,
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    dedicated: BTreeSet<DriveId>,
 }
 
 const WIRE_VERSION: u32 = 1;
 
 impl From<Layout> for Wire {
-    fn from(Layout { epoch, drives, groups, overrides, removed }: Layout) -> Self {
-        Self { v: WIRE_VERSION, epoch, groups, drives, overrides, removed }
+    fn from(Layout { epoch, drives, groups, overrides, removed, dedicated }: Layout) -> Self {
+        Self { v: WIRE_VERSION, epoch, groups, drives, overrides, removed, dedicated }
     }
 }
 
@@ -334,12 +357,12 @@ impl TryFrom<Wire> for Layout {
     type Error = LayoutError;
 
     fn try_from(
-        Wire { v, epoch, groups, drives, overrides, removed }: Wire,
+        Wire { v, epoch, groups, drives, overrides, removed, dedicated }: Wire,
     ) -> Result<Self, LayoutError> {
         if v != WIRE_VERSION {
             return Err(LayoutError::UnknownVersion(v));
         }
-        let layout = Self { epoch, drives, groups, overrides, removed };
+        let layout = Self { epoch, drives, groups, overrides, removed, dedicated };
         layout.check()?;
         Ok(layout)
     }

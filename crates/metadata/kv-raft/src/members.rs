@@ -3,12 +3,16 @@
 //! One change at a time. A replica that is lost is removed first of all, so that it never counts again; one whose
 //! drive leaves stays until another has taken its place. Nobody is removed when what is left would not be led by a
 //! majority that is up, and the last holder never is. Replicas are spread over zones first and over nodes then; one that
-//! votes moves only for a better spread.
+//! votes moves only for a better spread, or to a faster drive.
+//!
+//! Speed comes last. A voter moves for it only while no other change is due and all voters are up, and only one at a
+//! time, so each membership on the way has as many voters and as good a spread as the first.
 //!
 //! An offline voter keeps its vote until another drive can replace it. Three voters with one offline tolerate no fewer
 //! failures than the remaining two would, and recover whichever voter returns. A voter is removed without replacement only
 //! when its drive has left the layout or it has lost acknowledged data.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ::types::DriveId;
@@ -41,6 +45,8 @@ pub(super) struct Picture {
     pub(super) empty: BTreeSet<DriveId>,
     /// Voters wanted.
     pub(super) wanted: usize,
+    /// Set once [`Self::has_faster_successor`] has held for so long that the leader is to hand over.
+    pub(super) is_handover_due: bool,
 }
 
 /// The next change.
@@ -54,7 +60,7 @@ pub(super) enum Step {
     Make(DriveId),
     /// Follows from now on.
     Add(ReplicaId),
-    /// Somebody else is to lead, for this one is about to go.
+    /// [`Picture::successor`] is to lead, because this one is about to go or has a slower drive.
     Relieve(ReplicaId),
 }
 
@@ -74,6 +80,13 @@ fn majority(of: usize) -> usize {
     of / 2 + 1
 }
 
+/// How many of `others` share the zone of `site`, and how many its node.
+fn crowd<'a>(site: &Site, others: impl Iterator<Item = &'a Site> + Clone) -> (usize, usize) {
+    let in_zone = others.clone().filter(|other| other.zone == site.zone).count();
+    let on_node = others.filter(|other| other.node == site.node).count();
+    (in_zone, on_node)
+}
+
 impl Picture {
     /// The next change, if any is due and safe. Asked of the leader only.
     pub(super) fn next(&self) -> Option<Step> {
@@ -83,7 +96,42 @@ impl Picture {
         if self.is_joint {
             return Some(Step::SetVoters(self.voters.clone()));
         }
-        Plan { now: self, placed: self.spread() }.next()
+        let mut placed = self.spread();
+        if self.is_settled(&placed) {
+            self.exchange_for_speed(&mut placed);
+        }
+        let placed = placed.into_iter().map(|site| site.drive).collect();
+        Plan { now: self, placed }.next().or_else(|| self.handover())
+    }
+
+    /// The voter that takes over from the leader: one that has caught up, on the fastest drive.
+    pub(super) fn successor(&self) -> Option<ReplicaId> {
+        let others = self.voters.iter().copied().filter(|id| Some(*id) != self.leader);
+        others
+            .filter(|id| self.up.contains(id) && !self.lost.contains(id))
+            .min_by_key(|id| (!self.caught_up.contains(id), self.speed_rank(*id)))
+    }
+
+    /// Whether a voter on a faster drive could lead. Every commit waits for the leader to apply it.
+    pub(super) fn has_faster_successor(&self) -> bool {
+        self.leader.zip(self.successor()).is_some_and(|(leader, successor)| {
+            self.caught_up.contains(&successor)
+                && self.speed_rank(successor) < self.speed_rank(leader)
+        })
+    }
+
+    fn handover(&self) -> Option<Step> {
+        let is_due = self.is_handover_due && self.has_faster_successor();
+        self.leader.filter(|_| is_due).map(Step::Relieve)
+    }
+
+    fn site(&self, id: ReplicaId) -> Option<&Site> {
+        self.sites.iter().find(|site| site.drive == id.drive)
+    }
+
+    /// A drive that is leaving ranks last.
+    fn speed_rank(&self, id: ReplicaId) -> u8 {
+        self.site(id).map_or(u8::MAX, |site| site.speed_rank)
     }
 
     /// Voters to go for: an odd number, as far as there are drives. Two are kept as two: then nothing goes on without
@@ -96,23 +144,52 @@ impl Picture {
     }
 
     /// The drives whose replicas are to vote, the best ones first: one after another is chosen that adds most to the
-    /// spread, and of those the one that costs least to get there.
-    fn spread(&self) -> Vec<DriveId> {
+    /// spread, and of those the one that costs least to get there, and then the fastest.
+    fn spread(&self) -> Vec<&Site> {
         let mut left: Vec<(usize, &Site)> =
             self.sites.iter().filter_map(|site| Some((self.cost(site.drive)?, site))).collect();
-        left.sort_by_key(|(cost, _)| *cost);
+        // The leader costs as much as any voter that is up, and precedes only those that are as fast.
+        left.sort_by_key(|(cost, site)| ((*cost).max(1), site.speed_rank, *cost));
         let mut chosen: Vec<&Site> = Vec::new();
         while chosen.len() < self.target() {
-            let crowd = |site: &Site| {
-                let in_zone = chosen.iter().filter(|other| other.zone == site.zone).count();
-                let on_node = chosen.iter().filter(|other| other.node == site.node).count();
-                (in_zone, on_node)
-            };
-            let best = left.iter().enumerate().min_by_key(|(_, (_, site))| crowd(site));
+            let others = || chosen.iter().copied();
+            let best = left.iter().enumerate().min_by_key(|(_, (_, site))| crowd(site, others()));
             let Some(best) = best.map(|(at, _)| at) else { break };
             chosen.push(left.remove(best).1);
         }
-        chosen.into_iter().map(|site| site.drive).collect()
+        chosen
+    }
+
+    /// Whether exactly the drives of `placed` have voters, and all of these are up.
+    fn is_settled(&self, placed: &[&Site]) -> bool {
+        let stays = |id: &ReplicaId| {
+            let is_placed = placed.iter().any(|site| site.drive == id.drive);
+            is_placed && self.up.contains(id) && !self.lost.contains(id)
+        };
+        self.voters.len() == placed.len() && self.voters.iter().all(stays)
+    }
+
+    /// Exchanges one drive of `placed` for a faster one that keeps the spread, if there is such a pair.
+    fn exchange_for_speed<'a>(&'a self, placed: &mut [&'a Site]) {
+        let mut exchanges = Vec::new();
+        for new in self.sites.iter().filter(|site| !placed.contains(site)) {
+            let Some(cost) = self.cost(new.drive) else { continue };
+            for (at, old) in placed.iter().enumerate() {
+                let others = placed.iter().copied().filter(|other| other.drive != old.drive);
+                if new.speed_rank >= old.speed_rank
+                    || crowd(new, others.clone()) > crowd(old, others)
+                {
+                    continue;
+                }
+                let leads = self.leader.is_some_and(|id| id.drive == old.drive);
+                // A learner costs less than an empty drive, so a move that has begun is finished first.
+                let order = (new.speed_rank, cost, Reverse(old.speed_rank), leads);
+                exchanges.push((order, at, new));
+            }
+        }
+        if let Some((_, at, new)) = exchanges.into_iter().min_by_key(|(order, ..)| *order) {
+            placed[at] = new;
+        }
     }
 
     /// How much it takes until the replica on a drive votes; `None` when there cannot be one now.
@@ -255,7 +332,9 @@ impl Plan<'_> {
         let leaving = self.leaving();
         // One that leaves is waited for as long as somebody may take its place.
         let is_gone = |id: &ReplicaId| {
-            staying > 0 && self.coming().next().is_none() && !self.now.away.contains(&id.drive)
+            let fills_a_gap = staying < self.now.target() && self.now.site(*id).is_some();
+            let is_needed = staying == 0 || fills_a_gap || self.coming().next().is_some();
+            !is_needed && !self.now.away.contains(&id.drive)
         };
         if let Some(id) = leaving.iter().copied().find(is_gone) {
             return self.vote_without(id, None);
@@ -283,7 +362,8 @@ mod tests {
     }
 
     fn site(drive: u64, node: u64, zone: &str) -> Site {
-        Site { drive: DriveId::new(drive), node: NodeId::new(node), zone: zone.to_owned() }
+        let zone = zone.to_owned();
+        Site { drive: DriveId::new(drive), node: NodeId::new(node), zone, speed_rank: 1 }
     }
 
     /// What carries steps out, as it goes well.
@@ -321,6 +401,11 @@ mod tests {
         }
 
         fn settle(&mut self) {
+            self.settle_checking(|_| {});
+        }
+
+        /// Calls `check` after each step.
+        fn settle_checking(&mut self, check: impl Fn(&Picture)) {
             while let Some(step) = self.picture.next() {
                 assert!(self.steps.len() < 100, "it does not settle: {:?}", self.steps);
                 let was = self.picture.clone();
@@ -347,15 +432,34 @@ mod tests {
                         picture.caught_up.insert(id);
                     }
                     Step::Relieve(id) => {
-                        let other = picture
-                            .voters
-                            .iter()
-                            .find(|voter| **voter != id && picture.up.contains(voter));
-                        picture.leader = Some(*other.expect("somebody else"));
+                        assert_eq!(picture.leader, Some(id));
+                        picture.leader = Some(picture.successor().expect("another voter"));
                     }
                 }
+                check(picture);
                 self.steps.push(step);
             }
+        }
+
+        /// One voter on the first drive, and all others empty.
+        fn on(sites: Vec<Site>, wanted: usize) -> Self {
+            let mut world = Self::new(1, wanted);
+            world.picture.empty.extend(sites.iter().skip(1).map(|site| site.drive));
+            world.picture.sites = sites;
+            world.picture.is_handover_due = true;
+            world.settle();
+            world.steps.clear();
+            world
+        }
+
+        fn speed_up(&mut self, drives: &[u64]) {
+            let sites = self.picture.sites.iter_mut();
+            let fast = sites.filter(|site| drives.contains(&site.drive.get()));
+            fast.for_each(|site| site.speed_rank = 0);
+        }
+
+        fn leading_drive(&self) -> u64 {
+            self.picture.leader.expect("a leader").drive.get()
         }
 
         fn voting_drives(&self) -> Vec<u64> {
@@ -516,6 +620,109 @@ mod tests {
         world.picture.up.remove(&id(5, 1));
         world.settle();
         assert!(world.steps.is_empty(), "{:?}", world.steps);
+    }
+
+    /// Drives 1 to 4 are in the first machine, 5 to 8 in the second, and so on.
+    fn machines_of_four(machines: u64) -> Vec<Site> {
+        (0..4 * machines).map(|index| site(index + 1, index / 4, "")).collect()
+    }
+
+    /// The crowd of each voter, in order: equal for equally good spreads.
+    fn crowds(picture: &Picture) -> Vec<(usize, usize)> {
+        let sites = picture.voters.iter().filter_map(|id| picture.site(*id));
+        let mut crowds: Vec<_> = sites.clone().map(|site| crowd(site, sites.clone())).collect();
+        crowds.sort_unstable();
+        crowds
+    }
+
+    #[test]
+    fn each_machine_moves_its_replica_and_the_leader_to_its_fast_drive() {
+        for wanted in [1, 3, 5] {
+            let mut world = World::on(machines_of_four(3), wanted);
+            world.speed_up(&[4, 8, 12]);
+            world.settle();
+            let voting = world.voting_drives();
+            assert_eq!(voting.len(), wanted);
+            assert_eq!(voting.iter().filter(|drive| *drive % 4 == 0).count(), wanted.min(3));
+            assert_eq!(world.leading_drive() % 4, 0, "{:?}", world.steps);
+        }
+    }
+
+    #[test]
+    fn fast_drives_in_one_machine_get_only_its_share() {
+        let mut world = World::on(machines_of_four(3), 3);
+        world.speed_up(&[2, 3, 4]);
+        world.settle();
+        assert_eq!(world.voting_drives(), [2, 5, 9]);
+    }
+
+    /// Every choice of fast drives among nine, in four unequal machines and two zones.
+    #[test]
+    fn no_step_towards_fast_drives_lowers_the_voters_or_their_spread() {
+        let nodes = [1, 1, 1, 2, 2, 3, 3, 3, 4];
+        let in_node = |(drive, node)| site(drive, node, if node < 3 { "a" } else { "b" });
+        let sites: Vec<Site> = (1..).zip(nodes).map(in_node).collect();
+        for wanted in [3, 5] {
+            for choice in 0..1_u32 << nodes.len() {
+                let mut world = World::on(sites.clone(), wanted);
+                let before = crowds(&world.picture);
+                let fast: Vec<u64> = (1..=9).filter(|n| (choice >> (n - 1)) & 1 == 1).collect();
+                world.speed_up(&fast);
+                world.settle_checking(|picture| {
+                    assert_eq!(crowds(picture), before, "{fast:?}");
+                    assert!(picture.learners.len() <= 1, "{fast:?}");
+                });
+                let has_fast = world.voting_drives().iter().any(|drive| fast.contains(drive));
+                assert_eq!(fast.contains(&world.leading_drive()), has_fast, "{fast:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn no_replica_moves_for_speed_while_a_voter_is_down() {
+        let mut world = World::on(machines_of_four(3), 3);
+        let down = world.picture.open[&DriveId::new(9)];
+        world.picture.up.remove(&down);
+        world.speed_up(&[4]);
+        world.settle();
+        assert!(world.steps.is_empty(), "{:?}", world.steps);
+        world.picture.up.insert(down);
+        world.settle();
+        assert_eq!(world.voting_drives(), [4, 5, 9]);
+    }
+
+    #[test]
+    fn a_voter_stays_if_the_fast_drive_fails_during_the_move() {
+        let mut world = World::on(machines_of_four(3), 3);
+        world.speed_up(&[8]);
+        world.picture.empty.remove(&DriveId::new(8));
+        world.picture.learners.insert(id(8, 1));
+        world.settle();
+        assert_eq!(world.steps, [Step::Forget(id(8, 1))]);
+        assert_eq!(world.voting_drives(), [1, 5, 9]);
+    }
+
+    #[test]
+    fn a_replacement_goes_straight_to_the_fast_drive() {
+        let mut world = World::on(machines_of_four(3), 3);
+        world.picture.sites.retain(|site| site.drive.get() != 5);
+        world.speed_up(&[8]);
+        world.settle();
+        assert_eq!(world.steps.iter().filter(|step| matches!(step, Step::Make(_))).count(), 1);
+        assert_eq!(world.voting_drives(), [1, 8, 9]);
+    }
+
+    #[test]
+    fn the_leader_hands_over_for_speed_only_when_due_and_to_a_voter_that_has_caught_up() {
+        let mut world = World::new(3, 3);
+        world.speed_up(&[3]);
+        assert!(world.picture.has_faster_successor());
+        assert_eq!(world.picture.next(), None);
+        world.picture.is_handover_due = true;
+        assert_eq!(world.picture.next(), Some(Step::Relieve(id(1, 1))));
+        assert_eq!(world.picture.successor(), Some(id(3, 1)));
+        world.picture.caught_up.remove(&id(3, 1));
+        assert_eq!(world.picture.next(), None);
     }
 
     #[test]

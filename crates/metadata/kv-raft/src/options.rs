@@ -36,12 +36,14 @@ pub struct Site {
     pub node: NodeId,
     /// What fails together, such as a rack; replicas are spread over zones before nodes. May be empty.
     pub zone: String,
+    /// The drive's speed, 0 for the fastest. Among equally spread drives, replicas and the leader take the lowest rank.
+    pub speed_rank: u8,
 }
 
 impl Site {
     /// That of a place of this process, in no zone.
     pub(super) fn of(place: &Place) -> Self {
-        Self { drive: place.drive, node: place.node, zone: String::new() }
+        Self { drive: place.drive, node: place.node, zone: String::new(), speed_rank: 0 }
     }
 }
 

@@ -50,6 +50,9 @@ const LAST_PATIENCE: Duration = Duration::from_secs(3);
 const ASK_PATIENCE: Duration = Duration::from_secs(5);
 /// A learner that lacks fewer entries than this has caught up.
 const CAUGHT_UP_ENTRIES: u64 = 256;
+/// How long a voter on a faster drive must be fit to lead before the leader hands over. It outlasts the shutdown of a
+/// process that has just given the lead away, and bounds the pauses that a failing handover causes.
+const HANDOVER_AFTER: Duration = Duration::from_secs(30);
 
 /// A replica that stops so often in a row, always before the same entry, has something that it cannot read or write
 /// for good.
@@ -124,6 +127,8 @@ pub(super) struct Supervisor {
     ordered: BTreeSet<DriveId>,
     /// Members, and since when this process knows them as that.
     members: BTreeMap<ReplicaId, Duration>,
+    /// Since when a voter on a faster drive has been fit to replace the leader in this process.
+    outpaced_since: Option<Duration>,
 }
 
 impl Supervisor {
@@ -146,6 +151,7 @@ impl Supervisor {
             asked: BTreeSet::new(),
             ordered: BTreeSet::new(),
             members: BTreeMap::new(),
+            outpaced_since: None,
             shared,
         }
     }
@@ -196,7 +202,7 @@ impl Supervisor {
             self.saves.each(&self.shared.open_replicas(), patience, Replica::measure).await;
             self.tidy(patience).await;
         }
-        if let Some(mut picture) = self.picture(now)
+        if let Some(mut picture) = self.timed_picture(now)
             && let Some(step) = self.confirmed_step(&mut picture).await
         {
             self.carry_out(step, &picture).await;
@@ -489,6 +495,18 @@ impl Supervisor {
         self.shared.replica(leader)
     }
 
+    /// [`Self::picture`], which also says whether the leader is to hand over to a faster drive now.
+    fn timed_picture(&mut self, now: Duration) -> Option<Picture> {
+        let since = self.outpaced_since.take().unwrap_or(now);
+        let mut picture = self.picture(now)?;
+        if picture.has_faster_successor() {
+            picture.is_handover_due = now >= since + HANDOVER_AFTER;
+            // After an attempt the wait begins again.
+            self.outpaced_since = Some(since).filter(|_| !picture.is_handover_due);
+        }
+        Some(picture)
+    }
+
     /// What there is, if the leader is in this process.
     fn picture(&self, now: Duration) -> Option<Picture> {
         let shared = &self.shared;
@@ -600,12 +618,9 @@ impl Supervisor {
                     let Some(node) = self.node_with(*id) else { return Ok(()) };
                     library.add_learner(*id, node, false).await.map(drop).map_err(text)
                 }
-                Step::Relieve(id) => {
-                    let other = picture.voters.iter().find(|voter| {
-                        *voter != id && picture.up.contains(voter) && !picture.lost.contains(voter)
-                    });
-                    let Some(other) = other else { return Ok(()) };
-                    library.trigger().transfer_leader(*other).await.map_err(text)
+                Step::Relieve(_) => {
+                    let Some(other) = picture.successor() else { return Ok(()) };
+                    library.trigger().transfer_leader(other).await.map_err(text)
                 }
                 // It is done above.
                 Step::Make(_) => Ok(()),

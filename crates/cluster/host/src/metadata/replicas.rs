@@ -29,10 +29,15 @@ pub fn replica_dir(drive: &Path) -> PathBuf {
     drive.join(META_INSIDE).join(REPLICA)
 }
 
-/// The drive as a site for a replica, unless it is leaving the cluster.
-pub(crate) fn site_of(drive: &Drive) -> Option<Site> {
+/// A drive of `layout` as a site for a replica, unless it is leaving the cluster.
+pub(crate) fn site_of(layout: &Layout, drive: &Drive) -> Option<Site> {
     let stays = !matches!(drive.state, DriveRole::Draining | DriveRole::Out);
-    stays.then(|| Site { drive: drive.id, node: drive.node, zone: drive.zone.clone() })
+    stays.then(|| Site {
+        drive: drive.id,
+        node: drive.node,
+        zone: drive.zone.clone(),
+        speed_rank: layout.speed_rank(drive),
+    })
 }
 
 /// See the module.
@@ -72,9 +77,10 @@ impl Keeper {
         self.tell();
     }
 
-    /// Moves replicas off the drives that are leaving `layout` or have left it. For a machine without peers.
+    /// Moves replicas off the drives that are leaving `layout` or have left it, and onto faster ones. For a machine
+    /// without peers.
     pub(crate) fn follow(&self, layout: &Layout) {
-        self.raft.set_sites(layout.drives.iter().filter_map(site_of).collect());
+        self.raft.set_sites(layout.drives.iter().filter_map(|it| site_of(layout, it)).collect());
         // A lost drive that has left the layout never returns, so its replica must not keep its vote.
         let mut places = self.places.lock().unwrap_or_else(PoisonError::into_inner);
         places.retain(|drive, place| place.is_some() || layout.drive(*drive).is_some());

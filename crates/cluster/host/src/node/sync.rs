@@ -70,12 +70,10 @@ impl ClusterSync {
                 if drive.node == self.id { own } else { node.map_or(own, |n| &n.facts.roles) };
             roles.contains(&Role::Metadata)
         };
-        let drives =
-            || layout.drives.iter().filter(takes_replicas).filter(|it| site_of(it).is_some());
-        keeper.spread(
-            drives().filter_map(site_of).collect(),
-            voters(drives().collect(), self.replicas),
-        );
+        let candidates = layout.drives.iter().filter(takes_replicas);
+        let (drives, sites): (Vec<_>, Vec<_>) =
+            candidates.filter_map(|drive| Some((drive, site_of(layout, drive)?))).unzip();
+        keeper.spread(sites, voters(drives, self.replicas));
     }
 }
 
