@@ -29,8 +29,9 @@ pub struct MachineArgs {
     data: Vec<PathBuf>,
     /// Metadata directory.
     ///
-    /// Use the safest and fastest disk. A machine without drives needs it too. [default: meta in the drive that has it,
-    /// else in the first]
+    /// It has this machine's own files, and the records only while they have no replicas. To put replicas on a fast
+    /// disk, use `drive dedicate`. A machine without drives needs it too. [default: meta in the drive that has it, else
+    /// in the first]
     #[arg(long, value_name = "DIR", env = "UNDERCROFT_META")]
     meta: Option<PathBuf>,
     /// How other machines reach this one.

@@ -17,6 +17,7 @@ use crate::keyring_copy::{ConfirmKeyringCopy, ExportKeyring};
 use crate::operation::Entry;
 use crate::operation::Method::{Delete, Get, Post};
 use crate::process::{clock, logs};
+use crate::topology::dedication::DedicateDrive;
 use crate::topology::{classes, drives, losses, nodes, tokens, upgrade};
 use crate::{metadata, status, tenants};
 
@@ -42,6 +43,7 @@ pub static OPERATIONS: &[Entry] = &[
     Entry::routed::<drives::DrainDrive>(Post, "/v1/drives/{id}/drain"),
     Entry::routed::<drives::DisableDrive>(Post, "/v1/drives/{id}/disable"),
     Entry::routed::<drives::SetDriveTier>(Post, "/v1/drives/{id}/tier"),
+    Entry::routed::<DedicateDrive>(Post, "/v1/drives/{id}/dedicate"),
     Entry::routed::<drives::RemoveDrive>(Post, "/v1/drives/{id}/remove"),
     Entry::routed::<drives::ReplaceDrive>(Post, "/v1/drives/{id}/replace"),
     Entry::routed::<tokens::ListTokens>(Get, "/v1/tokens"),
@@ -229,6 +231,8 @@ mod tests {
             self.fleet(drives::DisableDrive { id }, "drive", order("disable".into()));
             let request = drives::SetDriveTier { id, tier: placement::DriveTier::Cold };
             self.fleet(request, "set_drive_tier", json!({ "id": hex, "tier": "cold" }));
+            let request = DedicateDrive { id, undo: false };
+            self.fleet(request, "dedicate_drive", json!({ "id": hex, "undo": false }));
             self.fleet(drives::RemoveDrive { id, forced: false }, "drive", remove(false));
             self.fleet(drives::ReplaceDrive { id }, "replace_drive", json!({ "id": hex }));
             let (id, label) = (JoinTokenId::new(10), "x".to_owned());

@@ -11,7 +11,7 @@ use net::{DriveState, LocalTransport};
 use object_records::Record as _;
 use object_records::upkeep::CleanStop;
 use objects::Engine;
-use placement::{Drive, DriveRole};
+use placement::{Drive, DriveRole, Layout};
 use runtime::Entropy;
 use types::NodeId;
 
@@ -79,9 +79,8 @@ impl RestartCheck {
         let Some(last) = found.and_then(|it| CleanStop::decode(&it.value).ok()) else {
             return Ok(false);
         };
-        let mut drives = self.engine.layout().drives;
-        drives.retain(|drive| self.has_shards_here(drive));
-        for drive in drives {
+        let layout = self.engine.layout();
+        for drive in layout.drives.iter().filter(|drive| self.has_shards_here(&layout, drive)) {
             let Some(store) = self.carrier.store_of(drive.id) else { return Ok(false) };
             if !store.is_as_stopped(last.stop).await {
                 return Ok(false);
@@ -90,9 +89,14 @@ impl RestartCheck {
         Ok(true)
     }
 
-    fn has_shards_here(&self, drive: &Drive) -> bool {
-        self.node.is_none_or(|node| node == drive.node)
-            && !matches!(drive.state, DriveRole::Out | DriveRole::Metadata)
+    fn has_shards_here(&self, layout: &Layout, drive: &Drive) -> bool {
+        let may_have_shards = match drive.state {
+            DriveRole::Active | DriveRole::Draining | DriveRole::Disabled => true,
+            // Its former shards may have yet to move.
+            DriveRole::Metadata => layout.dedicated.contains(&drive.id),
+            DriveRole::Out => false,
+        };
+        may_have_shards && self.node.is_none_or(|node| node == drive.node)
     }
 
     async fn prepare_stop(&self) -> Result<(), KvError> {

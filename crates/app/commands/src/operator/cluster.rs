@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use control::health::Status;
+use control::topology::dedication::DedicateDrive;
 use control::topology::drives::DriveTier;
 use control::{
     encryption::sealing, process::clock, status, topology::classes, topology::drives,
@@ -136,12 +137,23 @@ pub enum DriveCommand {
     Disable(OneDrive),
     /// Assign a drive to a tier.
     ///
-    /// Objects move to the tier of their storage class.
+    /// Objects move to the tier of their storage class. The metadata's replicas prefer the fastest tier.
     Tier {
         #[command(flatten)]
         drive: OneDrive,
         /// New tier: hot, warm or cold.
         tier: DriveTier,
+    },
+    /// Dedicate a fast drive to metadata.
+    ///
+    /// Its shards move to the other drives, and a replica of the metadata moves to it, unless that would spread the
+    /// replicas over fewer machines or zones. `status` shows whether commits still wait for slow drives.
+    Dedicate {
+        #[command(flatten)]
+        drive: OneDrive,
+        /// Let the drive hold shards again.
+        #[arg(long)]
+        undo: bool,
     },
     /// Rebuild a lost drive on an empty disk.
     ///
@@ -313,6 +325,7 @@ impl DriveCommand {
             Self::Tier { drive, tier } => {
                 drive.call.run(drives::SetDriveTier { id: drive.id, tier })
             }
+            Self::Dedicate { drive, undo } => drive.call.run(DedicateDrive { id: drive.id, undo }),
             Self::Replace(OneDrive { id, call }) => call
                 .on_one_machine()
                 .give_up(losses::CountDriveLoss { id }, drives::ReplaceDrive { id }),

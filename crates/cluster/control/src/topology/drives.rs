@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use host::watch::NewDriveError;
 use membership::nodes::{self, NodeError, Role};
 use objects::Failure;
-use placement::Drive;
+use placement::{Drive, Layout};
 pub use placement::{DriveRole, DriveTier};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -37,7 +37,8 @@ pub struct AddDrive {
     pub tier: Option<DriveTier>,
 }
 
-/// Assigns a drive to a tier. Rebalancing then moves each object's shards to the tier of its storage class.
+/// Assigns a drive to a tier. Rebalancing then moves each object's shards to the tier of its storage class, and the
+/// metadata's replicas prefer the fastest tier.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct SetDriveTier {
     /// The drive's id.
@@ -109,6 +110,9 @@ pub struct DriveInfo {
     /// Its role in the layout: `active`, `draining`, `disabled`, `metadata` or `out`.
     #[schemars(with = "String")]
     pub wanted: DriveRole,
+    /// Whether an operator has dedicated it to metadata.
+    #[serde(default)]
+    pub is_dedicated: bool,
     /// Its current condition.
     pub state: DriveCondition,
     /// Its size in the layout.
@@ -233,7 +237,7 @@ impl Operation for AddDrive {
         if let Some(member) = member {
             member.node.zone().clone_into(&mut drive.zone);
         }
-        drive.state = layout::role_on_node(drive.state, holds_data(control, node).await?);
+        drive.state = layout::role_on_node(drive.state, has_role(control, node, Role::Data).await?);
         layout::publish(control, |stored| match stored.drive(drive.id) {
             Some(_) => Ok(stored.clone()),
             None => stored.with_drive(drive.clone()),
@@ -330,6 +334,7 @@ impl Operation for ReplaceDrive {
 
 /// The drives of the layout, with their condition in `report`.
 pub(crate) fn listed(control: &Control, report: &Report) -> Vec<DriveInfo> {
+    let Layout { drives, dedicated, .. } = control.engine.layout();
     let info = |drive: Drive| {
         let mut reports = report.nodes.iter().flat_map(|node| &node.drives);
         let report = reports.find(|report| report.id == drive.id);
@@ -339,6 +344,7 @@ pub(crate) fn listed(control: &Control, report: &Report) -> Vec<DriveInfo> {
             zone: drive.zone,
             tier: drive.tier,
             wanted: drive.state,
+            is_dedicated: dedicated.contains(&drive.id),
             state: report.map_or(DriveCondition::Away, DriveReport::condition),
             capacity_bytes: drive.capacity_bytes,
             used_bytes: report.map_or(0, |report| report.used_bytes),
@@ -347,7 +353,7 @@ pub(crate) fn listed(control: &Control, report: &Report) -> Vec<DriveInfo> {
             path: drive.path_hint,
         }
     };
-    control.engine.layout().drives.into_iter().map(info).collect()
+    drives.into_iter().map(info).collect()
 }
 
 pub(crate) fn find(control: &Control, id: DriveId) -> Result<Drive, DrivesError> {
@@ -385,12 +391,17 @@ async fn assign_role(
     role: DriveRole,
 ) -> Result<ChangedDrive, DrivesError> {
     let node = find(control, id)?.node;
-    let wanted = Some(layout::role_on_node(role, holds_data(control, node).await?));
+    let wanted = Some(layout::role_on_node(role, has_role(control, node, Role::Data).await?));
     layout::publish(control, |stored| layout::with_role(stored, id, wanted)).await?;
-    Ok(ChangedDrive { id, wanted, note: None })
+    Ok(ChangedDrive { id, wanted: Some(find(control, id)?.state), note: None })
 }
 
-async fn holds_data(control: &Control, node: NodeId) -> Result<bool, NodeError> {
+/// Whether `node` has `role`. A server without peers has all roles.
+pub(super) async fn has_role(
+    control: &Control,
+    node: NodeId,
+    role: Role,
+) -> Result<bool, NodeError> {
     let Some(member) = &control.membership else { return Ok(true) };
-    Ok(nodes::get(&member.records, node).await?.facts.roles.contains(&Role::Data))
+    Ok(nodes::get(&member.records, node).await?.facts.roles.contains(&role))
 }

@@ -86,14 +86,15 @@ pub(crate) fn role_on_node(role: DriveRole, holds_data: bool) -> DriveRole {
     }
 }
 
-/// `layout` with the drive in `role`, or without the drive for `None`.
+/// `layout` with the drive in `role`, or without the drive for `None`. No role gives shards to a dedicated drive.
 pub(crate) fn with_role(
     layout: &Layout,
     id: DriveId,
     role: Option<DriveRole>,
 ) -> Result<Layout, LayoutError> {
+    let holds_data = !layout.dedicated.contains(&id);
     match role {
-        Some(role) => layout.with_change(id, |drive| drive.state = role),
+        Some(role) => layout.with_change(id, |drive| drive.state = role_on_node(role, holds_data)),
         None => layout.without_drive(id),
     }
 }

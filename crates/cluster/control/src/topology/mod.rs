@@ -1,6 +1,7 @@
 //! Operations on the machines and drives of a cluster, and on the version that they run.
 
 pub mod classes;
+pub mod dedication;
 pub mod drives;
 pub(crate) mod layout;
 pub mod losses;

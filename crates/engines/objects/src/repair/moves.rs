@@ -258,7 +258,7 @@ impl Balance {
     }
 
     fn is_draining(&self, drive: DriveId) -> bool {
-        self.drives.get(&drive).is_some_and(|drive| drive.state == DriveRole::Draining)
+        self.drives.get(&drive).is_some_and(|drive| drive.state.sheds_shards())
     }
 
     fn surplus_of(&self, drive: DriveId) -> i64 {
@@ -481,6 +481,22 @@ mod tests {
             let tier_of = |copy: &CopyPlace| layout.drive(copy.drive).expect("a drive").tier;
             assert!(blob.copies.iter().all(|copy| tier_of(copy) == blob.asked.tier), "{blob:?}");
         }
+    }
+
+    #[test]
+    fn a_drive_for_metadata_sheds_its_shards_like_a_draining_one() {
+        let all = layout((1..=5).map(|id| drive(id, 1, 10)));
+        let dedicated = DriveId::new(3);
+        let after = all.with_change(dedicated, |drive| drive.state = DriveRole::Metadata);
+        let after = after.expect("there");
+        let mut narrow = blobs(&all, "2+1");
+        narrow.truncate(300);
+        rebalance(&mut narrow, &after);
+        assert_eq!(load(&narrow).get(&dedicated), None);
+        let too_wide = &blobs(&all, "3+2")[0];
+        let topology = Topology::new(after, too_wide.geometry);
+        let mut balance = Balance::new(Arc::new(topology), Arc::default());
+        assert!(balance.moves(too_wide, |_| true).is_recut);
     }
 
     #[test]

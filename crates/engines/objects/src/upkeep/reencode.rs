@@ -25,7 +25,6 @@ use object_records::part::{self, Part};
 use object_records::reference::{self, Owner, Reference, Target};
 use object_records::version::Version;
 use object_records::{BlobLocation, Home, Place, Record as _, upload};
-use placement::DriveRole;
 use runtime::Urgency;
 use types::{BlobId, UploadId};
 
@@ -104,7 +103,7 @@ impl Engine {
         let topology = self.topology();
         let leaves = location.copies.iter().any(|copy| {
             let drive = topology.layout.drive(copy.drive);
-            drive.is_some_and(|drive| drive.state == DriveRole::Draining)
+            drive.is_some_and(|drive| drive.state.sheds_shards())
         });
         let spreads =
             location.is_exposed(&topology) && !BlobLocation::of(&new).is_exposed(&topology);

@@ -328,6 +328,8 @@ def drives(api: Api, directory: str) -> None:
     assert api.call("POST /v1/drives/{id}/tier", drive, {"tier": "cold"})["tier"] == "cold"
     assert [d["id"] for d in api.call("GET /v1/drives") if d["tier"] == "cold"] == [drive]
     api.call("POST /v1/drives/{id}/tier", drive, {"tier": "icy"}, expect=400)
+    api.call("POST /v1/drives/{id}/dedicate", drive, expect=409)  # One drive would be left for objects.
+    assert api.call("POST /v1/drives/{id}/dedicate", drive, {"undo": True})["wanted"] == "active"
     assert api.call("GET /v1/drives/{id}/loss", drive)["savable_objects"] == 0
     api.call("POST /v1/drives/{id}/replace", drive)
     api.call("POST /v1/drives/{id}/remove", drive, expect=409)
