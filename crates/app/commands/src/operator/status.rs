@@ -27,6 +27,7 @@ impl Render for ClusterStatus {
         writeln!(out, "Geometry:  {}", health.geometry)?;
         writeln!(out, "Tolerance: {}", self.tolerance_in_words())?;
         writeln!(out, "Metadata:  {}", metadata(&health.metadata))?;
+        health.metadata.speed.iter().try_for_each(|it| writeln!(out, "Commits:   {it}"))?;
         health.backups.iter().try_for_each(|it| writeln!(out, "Backup:    {}", backups(it)))?;
         if let Some(cache) = health.object_cache.as_ref().filter(|cache| cache.bytes > 0) {
             let (used, limit) = (ByteSize(cache.bytes), ByteSize(cache.limit_bytes));

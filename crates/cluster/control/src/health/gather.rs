@@ -335,6 +335,7 @@ impl HealthSource for ServerHealth {
         report.space = RawSpace::new(totals, &record, &self.shard_uses(held_bytes.unwrap_or(0)));
         report.notes.extend(report.space.note());
         report.notes.extend(encryption);
+        report.notes.extend(report.metadata.speed.and_then(super::CommitSpeed::note));
         report.add_cache(self.engine.metrics_snapshot().cache);
         report.jobs = found.jobs;
         for drive in report.nodes.iter_mut().flat_map(|node| &mut node.drives) {
@@ -383,6 +384,7 @@ impl ServerHealth {
         );
         let nodes = self.nodes(&drives);
         without_lost_drives(&mut metadata, &nodes);
+        metadata.speed = super::CommitSpeed::of(&metadata, &self.engine.layout());
         let figures = self.engine.metrics_snapshot();
         let scrub = self.engine.scrub_metrics();
         let mut redundancy = self.redundancy(&self.view(&drives, &damage)).await;

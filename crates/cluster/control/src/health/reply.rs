@@ -162,6 +162,9 @@ pub struct MetadataHealth {
     pub zones_may_be_lost_now: Option<u32>,
     /// Its replicas on drives.
     pub members: Vec<Replica>,
+    /// Whether commits wait for slow drives; `null` without replicas or a leader, and if no tier or dedication tells
+    /// the drives apart.
+    pub speed: Option<super::CommitSpeed>,
     /// Set when the metadata has a single replica.
     pub warning: Option<String>,
 }
@@ -234,6 +237,7 @@ impl HealthSummary {
                 machines_may_be_lost_now: limited(of_metadata.machines),
                 zones_may_be_lost_now: limited(of_metadata.zones),
                 members: metadata.members.iter().cloned().map(Replica::from).collect(),
+                speed: metadata.speed,
                 warning: assessment.metadata_warning,
             },
         }

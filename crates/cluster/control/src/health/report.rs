@@ -214,6 +214,8 @@ pub struct MetadataReport {
     pub wanted: u32,
     /// Its replicas, where it has its own.
     pub members: Vec<MemberReport>,
+    /// Whether its commits wait for slow drives; `None` if that is unknown.
+    pub speed: Option<super::CommitSpeed>,
     /// Its shards, where it has slices.
     pub shards: Vec<kv::ShardStatus>,
     /// Why a single store is not as it should be, without a full stop; `None` when all is well.
