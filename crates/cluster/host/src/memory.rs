@@ -2,10 +2,12 @@
 //!
 //! The binary makes a [`MemoryBudget`] at the start and passes each share down as a plain option. There are three kinds of share:
 //!
-//! * Metadata caches and memtables fill under any lasting load. They get a part of at most [`USUAL_BYTES`], unless the operator
-//!   states a larger budget: a large machine has other tenants, and its page cache holds the same blocks.
-//! * Requests hold memory only while they run, and wait when their share is used up. These shares follow the whole budget, up to
-//!   a size at which memory no longer limits throughput.
+//! * Metadata caches and memtables fill under any lasting load. Unless the operator states the budget, they get their part of
+//!   at most [`USUAL_BYTES`], and the caches grow only to a tenth of a larger one: a large machine has other tenants, and its
+//!   page cache holds the same blocks.
+//! * Requests hold memory only while they run, and wait when their share is used up. These shares follow the whole budget.
+//!   Those of bodies and shards have no cap, because slow clients hold them for long; the others end at a size at which memory
+//!   no longer limits throughput.
 //! * The cache of hot objects gets only memory that the other shares leave, so it never takes the room of a request.
 //!
 //! The budget sizes the consumers; nothing counts allocations. The part that no share names is for code, stacks, connections,
@@ -23,7 +25,7 @@ const MIB: u64 = 1 << 20;
 
 /// The smallest budget: 256 MB.
 pub const MIN_BYTES: u64 = 256_000_000;
-/// The budget for which metadata is sized by default, and the whole budget where the system states no limit: 512 MB.
+/// The budget for which memtables are sized by default, and the whole budget where the system states no limit: 512 MB.
 pub const USUAL_BYTES: u64 = 512_000_000;
 
 /// Metadata gets two thirds of the budget above this size, which requests and the program need under load, and at most 45 %.
@@ -122,17 +124,22 @@ impl MemoryBudget {
             _ => self.total_bytes.min(USUAL_BYTES),
         };
         let machines_with_replicas = self.machines.min(REPLICAS_MAX as u64);
-        MetadataMemory(MetadataMemory::of(planned).0 / machines_with_replicas)
+        let planned_bytes = MetadataMemory::of(planned).bytes;
+        let bytes = planned_bytes.max(self.total_bytes / 10);
+        MetadataMemory {
+            bytes: bytes / machines_with_replicas,
+            planned_bytes: planned_bytes / machines_with_replicas,
+        }
     }
 
     /// The share of object bodies, in requests and in repairs.
     pub fn body_bytes(&self) -> usize {
-        self.share(15, 192 * MIB)
+        self.share(15, u64::MAX)
     }
 
     /// The share of shards that other machines read and write.
     pub fn peer_bytes(&self) -> usize {
-        self.share(4, 128 * MIB) / self.machines as usize
+        self.share(4, u64::MAX) / self.machines as usize
     }
 
     /// The share of S3 listings, and again that of S3's XML documents.
@@ -176,13 +183,17 @@ impl MemoryBudget {
     }
 
     fn share(&self, percent: u64, max_bytes: u64) -> usize {
-        (self.total_bytes / 100 * percent).min(max_bytes) as usize
+        usize::try_from((self.total_bytes / 100 * percent).min(max_bytes)).unwrap_or(usize::MAX)
     }
 }
 
 /// Bytes for the caches and memtables of all metadata stores of one machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MetadataMemory(u64);
+pub struct MetadataMemory {
+    bytes: u64,
+    /// The part of `bytes` by which memtables are sized. All beyond it goes to the caches, which only a large store fills.
+    planned_bytes: u64,
+}
 
 impl Default for MetadataMemory {
     fn default() -> Self {
@@ -192,12 +203,14 @@ impl Default for MetadataMemory {
 
 impl MetadataMemory {
     fn of(budget_bytes: u64) -> Self {
-        Self((budget_bytes.saturating_sub(WORKING_BYTES) / 3 * 2).min(budget_bytes / 100 * 45))
+        let bytes =
+            (budget_bytes.saturating_sub(WORKING_BYTES) / 3 * 2).min(budget_bytes / 100 * 45);
+        Self { bytes, planned_bytes: bytes }
     }
 
     /// Its size.
     pub fn bytes(self) -> u64 {
-        self.0
+        self.bytes
     }
 
     /// The options of a single store.
@@ -215,9 +228,9 @@ impl MetadataMemory {
     /// The block cache and the memtable of each of `stores` stores. A store holds about four memtables: one fills, two wait for
     /// their flush, and the library frees a flushed one late. A third of the rest is for cached point reads.
     fn each_of(self, stores: usize) -> (u64, u64) {
-        let each = (self.0 / stores.max(1) as u64).max(STORE_MIN_BYTES);
-        let memtable_bytes = (each / 8).min(MEMTABLE_MAX_BYTES);
-        ((each - 4 * memtable_bytes) / 3 * 2, memtable_bytes)
+        let each = |bytes: u64| (bytes / stores.max(1) as u64).max(STORE_MIN_BYTES);
+        let memtable_bytes = (each(self.planned_bytes) / 8).min(MEMTABLE_MAX_BYTES);
+        ((each(self.bytes) - 4 * memtable_bytes) / 3 * 2, memtable_bytes)
     }
 }
 
@@ -271,17 +284,33 @@ mod tests {
             budget(total, None).expect("large enough").object_cache_bytes(setting) / 1_000_000
         };
         let totals = [Some(MIN_BYTES), Some(USUAL_BYTES), Some(4_000_000_000), None];
-        assert_eq!(totals.map(|total| megabytes(total, None)), [14, 28, 400, 1073]);
+        assert_eq!(totals.map(|total| megabytes(total, None)), [14, 28, 305, 1073]);
         assert_eq!(totals.map(|total| megabytes(total, Some(0))), [0; 4]);
         assert_eq!(megabytes(Some(USUAL_BYTES), Some(GIB)), 28);
         assert_eq!(megabytes(None, Some(8_000_000_000)), 8000);
     }
 
     #[test]
-    fn only_the_setting_enlarges_caches() {
+    fn bodies_and_shards_follow_the_budget() {
+        let megabytes = |total| {
+            let budget = budget(Some(total), None).expect("large enough");
+            [budget.body_bytes(), budget.peer_bytes()].map(|bytes| bytes / 1_000_000)
+        };
+        assert_eq!(megabytes(USUAL_BYTES), [76, 20]);
+        assert_eq!(megabytes(16 * GIB), [2576, 687]);
+    }
+
+    #[test]
+    fn a_large_machine_enlarges_the_caches_and_only_the_setting_the_memtables() {
         let metadata = |setting, cgroup| budget(setting, cgroup).expect("large enough").metadata();
         let usual = MetadataMemory::default();
-        assert_eq!((metadata(None, None), metadata(None, Some(8 * GIB))), (usual, usual));
+        assert_eq!(metadata(None, Some(2 * GIB)), usual);
+        let large = metadata(None, None);
+        assert_eq!(large.bytes(), 64 * GIB / 10);
+        let (cache, memtable) = large.each_of(5);
+        let (usual_cache, usual_memtable) = usual.each_of(5);
+        assert_eq!(memtable, usual_memtable);
+        assert!(cache > 50 * usual_cache);
         assert!(metadata(None, Some(MIN_BYTES)).bytes() < usual.bytes() / 3);
         assert!(metadata(Some(10 * USUAL_BYTES), None).bytes() > usual.bytes() * 10);
     }
@@ -292,7 +321,8 @@ mod tests {
         for (machines, replicas_each) in [(1, 1), (1, 3), (1, 5), (3, 1), (5, 1), (9, 1)] {
             let (cache, memtable) = whole.shared_by(machines).metadata().each_of(replicas_each);
             let replicas = (machines * replicas_each).min(REPLICAS_MAX) as u64;
-            let (used, share) = (replicas * (cache + cache / 2 + 4 * memtable), whole.metadata().0);
+            let (used, share) =
+                (replicas * (cache + cache / 2 + 4 * memtable), whole.metadata().bytes);
             assert!(used <= share && used > share - MIB, "{machines} x {replicas_each}: {used}");
             assert!(memtable <= MEMTABLE_MAX_BYTES);
         }

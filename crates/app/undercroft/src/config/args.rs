@@ -266,8 +266,8 @@ pub(crate) struct ServerArgs {
     pub(crate) keep_free: KeepFree,
     /// Memory budget for caches, buffers and connections, at least 256MB.
     ///
-    /// Unless you set it, metadata caches are sized for at most 512MB. [default: the cgroup's limit, else the machine's
-    /// memory]
+    /// If you set it, metadata caches get up to 45 % of it; otherwise a tenth, on a large machine. [default: the
+    /// cgroup's limit, else the machine's memory]
     #[arg(long, value_name = "SIZE", env = "UNDERCROFT_MEMORY")]
     pub(crate) memory: Option<ByteSize>,
     /// Memory for objects that are read repeatedly; 0 turns the cache off.
