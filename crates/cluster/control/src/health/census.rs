@@ -153,6 +153,11 @@ impl CensusState {
         }
     }
 
+    /// Whether objects may be unreadable, so that a pass must not wait for clients.
+    pub(super) fn is_urgent(&self) -> bool {
+        self.is_suspected || self.found > 0
+    }
+
     /// Starts a pass. The caller then reads the revision.
     pub(super) fn begin(&mut self) -> PassResult {
         let number = self.next;

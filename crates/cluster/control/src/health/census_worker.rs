@@ -20,6 +20,10 @@ const LOOK_EVERY: Duration = Duration::from_secs(15);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// The pages, and the time, that a start spends on its first count.
 const AT_START: (usize, Duration) = (20, Duration::from_secs(5));
+/// A store of this many pages is counted without a pause.
+const UNPACED_PAGES: usize = AT_START.0;
+/// A page that took longer has waited for an election, not for a disk.
+const REST_MAX: Duration = Duration::from_secs(1);
 
 /// Counts where the shards lie.
 pub struct CensusWorker {
@@ -37,6 +41,8 @@ struct Pass {
     from: Option<Key>,
     census: ShardCensus,
     unreadable: ObjectCount,
+    pages: usize,
+    last_page_took: Duration,
 }
 
 impl CensusWorker {
@@ -68,7 +74,14 @@ impl CensusWorker {
             self.is_asked = false;
             return Ok(true);
         };
+        let yields = health.engine.throttle().is_busy() && !health.census().is_urgent();
+        if let Some(rest) = pass.rest().filter(|_| yields) {
+            health.clock.sleep(rest).await;
+        }
+        let began = health.clock.monotonic();
         self.blobs += pass.read_page(&health.engine).await?;
+        pass.pages += 1;
+        pass.last_page_took = health.clock.monotonic().saturating_sub(began);
         if !health.census().advance(&pass.result) {
             self.pass = None;
         }
@@ -81,6 +94,12 @@ impl CensusWorker {
 }
 
 impl Pass {
+    /// The pause before the next page while clients are served. A long pass leaves them half of the time. It takes no
+    /// turns with the other workers, because no machine may be stopped until it ends.
+    fn rest(&self) -> Option<Duration> {
+        (self.pages >= UNPACED_PAGES).then(|| self.last_page_took.min(REST_MAX))
+    }
+
     /// Returns the number of blobs. A call that fails or is cancelled changes nothing.
     async fn read_page(&mut self, engine: &Engine) -> Result<u64, Failure> {
         let PassConditions { domains, outage, .. } = &self.result.conditions;
