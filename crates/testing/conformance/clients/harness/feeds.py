@@ -22,6 +22,8 @@ from harness.sigv4 import Identity
 
 SERVERS = Path(__file__).resolve().parents[5] / ".servers"
 LIMIT_S = 150
+# MinIO then contacts no other host, and accepts drives on the root file system.
+MINIO_QUIET = dict.fromkeys(["MINIO_UPDATE", "MINIO_CALLHOME_ENABLE", "MINIO_BROWSER"], "off") | {"MINIO_CI_CD": "1"}
 # Sessions are not thread-safe, so each client has its own. They share the models, which are slow to parse.
 MODELS = botocore.loaders.create_loader()
 T = TypeVar("T")
@@ -123,7 +125,11 @@ class Line:
                 if self.is_cut:
                     near.close()
                     continue
-                far = socket.create_connection(self.target)
+                try:
+                    far = socket.create_connection(self.target)
+                except ConnectionError:
+                    near.close()
+                    continue
                 self.open += [near, far]
             for ends in ((near, far), (far, near)):
                 ends[0].setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -164,6 +170,14 @@ def running(program: str, *words: str, log: str, **variables: str) -> Iterator[i
     finally:
         child.kill()
         child.wait()
+
+
+def reserve_port(stack: contextlib.ExitStack) -> int:
+    """A port that the kernel assigns to no other socket, and on which a server with SO_REUSEADDR can still listen."""
+    holder = stack.enter_context(socket.socket())
+    holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    holder.bind(("127.0.0.1", 0))
+    return int(holder.getsockname()[1])
 
 
 def listens(port: int) -> bool:

@@ -12,13 +12,12 @@ from typing import Any
 
 from botocore.exceptions import ClientError, ConnectionClosedError
 from harness.common import REGION, ROOT
-from harness.feeds import LIMIT_S, client, installed, running, wait_for
+from harness.feeds import LIMIT_S, MINIO_QUIET, client, installed, running, wait_for
 from harness.sigv4 import Identity
 
 BINARY = os.environ["UC_BINARY"]
 PORTS = itertools.cycle(os.environ["UC_FREE_PORTS"].split())
 MINIO_ROOT = Identity("minio.admin", "not a sëcret", REGION)
-QUIET = dict.fromkeys(["MINIO_UPDATE", "MINIO_CALLHOME_ENABLE", "MINIO_BROWSER"], "off") | {"MINIO_CI_CD": "1"}
 
 
 def key(name: str, secret: str = "not-a-secret") -> Identity:
@@ -70,7 +69,7 @@ class Store:
 @contextlib.contextmanager
 def minio(drives: str, root: Identity = MINIO_ROOT, **more: str) -> Iterator[Store]:
     store = Store(f"http://127.0.0.1:{next(PORTS)}", root)
-    settings = QUIET | {"MINIO_ROOT_USER": root.key_id, "MINIO_ROOT_PASSWORD": root.secret} | more
+    settings = MINIO_QUIET | {"MINIO_ROOT_USER": root.key_id, "MINIO_ROOT_PASSWORD": root.secret} | more
     with running("minio", "server", *drives.split(), "--address", store.url[7:], log="minio.log", **settings):
         wait_for(store.is_ready, "MinIO")
         yield store

@@ -2,7 +2,6 @@
 
 import contextlib
 import json
-import socket
 import subprocess
 import tempfile
 from collections.abc import Iterator
@@ -10,21 +9,13 @@ from pathlib import Path
 
 from botocore.exceptions import BotoCoreError, ClientError
 from harness.common import REGION
-from harness.feeds import LIMIT_S, client, installed, listens, running, wait_for
+from harness.feeds import LIMIT_S, client, installed, listens, reserve_port, running, wait_for
 from harness.moves import Store
 from harness.sigv4 import Identity
 
 # Garage prescribes the form of its keys. It keeps its usual region, which our clients must learn.
 GARAGE_ROOT = Identity("GK" + "0" * 24, "0" * 64, "garage")
 SEAWEED_ROOT = Identity("seaweed", "not-a-secret", REGION)
-
-
-def reserve_port(stack: contextlib.ExitStack) -> int:
-    """A port that the kernel assigns to no other socket, and on which a server with SO_REUSEADDR can still listen."""
-    holder = stack.enter_context(socket.socket())
-    holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    holder.bind(("127.0.0.1", 0))
-    return int(holder.getsockname()[1])
 
 
 @contextlib.contextmanager

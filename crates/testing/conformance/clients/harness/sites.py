@@ -5,7 +5,6 @@ import json
 import os
 import re
 import shutil
-import socket
 import subprocess
 import tempfile
 import urllib.error
@@ -14,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from harness.common import ROOT
-from harness.feeds import LIMIT_S, Site, wait_for
+from harness.feeds import LIMIT_S, Site, reserve_port, wait_for
 
 KEY = {"UNDERCROFT_ACCESS_KEY_ID": ROOT.key_id, "UNDERCROFT_SECRET_ACCESS_KEY": ROOT.secret}
 
@@ -27,7 +26,7 @@ class MortalSite(Site):
         self.drives = [self.folder / f"d{number}" for number in range(drives)]
         for drive in self.drives:
             drive.mkdir()
-        self.ports = {name: self.reserve_port(stack) for name in ("s3", "admin", "tables")}
+        self.ports = {name: reserve_port(stack) for name in ("s3", "admin", "tables")}
         self.flags = flags
         self.backup = self.folder / "backup"
         self.log = self.folder / "log"
@@ -35,13 +34,6 @@ class MortalSite(Site):
         super().__init__(f"http://127.0.0.1:{self.ports['s3']}", str(self.drives[0] / "meta"))
         stack.callback(self.stop, kill=True)
         self.start()
-
-    @staticmethod
-    def reserve_port(stack: contextlib.ExitStack) -> int:
-        holder = stack.enter_context(socket.socket())
-        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        holder.bind(("127.0.0.1", 0))
-        return int(holder.getsockname()[1])
 
     def data_flags(self) -> list[str]:
         return [f"--data={drive}" for drive in self.drives]

@@ -13,7 +13,7 @@ import tigris_boto3_ext as tigris
 from botocore.exceptions import ClientError
 from harness.cases import main
 from harness.common import PART_MIN, ROOT, data
-from harness.feeds import Line, client, listens, put_in_parts, running, versions, wait_for
+from harness.feeds import Line, client, listens, put_in_parts, reserve_port, running, versions, wait_for
 from harness.sites import MortalSite
 
 BUCKET = "docs"
@@ -306,7 +306,7 @@ class Restore(Sites):
 
 class Minio(Sites):
     def test_minio_returns_lost_bytes_and_later_versions(self) -> None:
-        port = MortalSite.reserve_port(self.stack)
+        port = reserve_port(self.stack)
         settings = NO_MINIO_EXTRAS | {"MINIO_ROOT_USER": ROOT.key_id, "MINIO_ROOT_PASSWORD": ROOT.secret, "MINIO_CI_CD": "1"}
         settings["HOME"] = str(self.here.folder)
         words = ["server", str(self.here.folder / "minio"), "--address", f"127.0.0.1:{port}"]
