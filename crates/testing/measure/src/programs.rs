@@ -3,14 +3,15 @@
 //! Those in Rust link the engines. They are cargo examples, so that neither `make test` nor
 //! `cargo measure --help` compiles them. Those in Python share the harness of the client tests.
 
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, ensure};
 use clap::{Args, Subcommand};
 
-use super::server_binary;
 use super::tools::{cargo_release, execute};
+use super::{existing, server_binary};
 
 const CLIENTS_DIR: &str = "crates/testing/conformance/clients";
 
@@ -56,6 +57,8 @@ pub(super) enum BenchmarkProgram {
     Datasets(ScriptArgs),
     /// Events and replication, against MinIO.
     Feeds(ScriptArgs),
+    /// Spinning disks, slow lines and crowds of clients, partly simulated. Spindles need root.
+    Hardware(HardwareArgs),
     /// `undercroft mirror`, against mc and rclone.
     Mirror(ScriptArgs),
     /// The refill of lost objects from a second site, against `undercroft mirror`.
@@ -75,10 +78,11 @@ impl BenchmarkProgram {
                 let binary = server_binary(root, binary.as_deref())?;
                 execute(example.command(root, "shard_rate").env("UNDERCROFT_BINARY", binary))
             }
-            Self::Datasets(script) => script.run(root, "datasets_bench.py"),
-            Self::Feeds(script) => script.run(root, "feeds_bench.py"),
-            Self::Mirror(script) => script.run(root, "mirror_bench.py"),
-            Self::Refill(script) => script.run(root, "refill_bench.py"),
+            Self::Datasets(script) => script.run(root, "datasets_bench.py", &[]),
+            Self::Feeds(script) => script.run(root, "feeds_bench.py", &[]),
+            Self::Hardware(args) => args.script.run(root, "hardware_bench.py", &args.words()?),
+            Self::Mirror(script) => script.run(root, "mirror_bench.py", &[]),
+            Self::Refill(script) => script.run(root, "refill_bench.py", &[]),
         }
     }
 }
@@ -108,7 +112,7 @@ pub(super) struct ScriptArgs {
 }
 
 impl ScriptArgs {
-    fn run(&self, root: &Path, name: &str) -> anyhow::Result<()> {
+    fn run(&self, root: &Path, name: &str, words: &[OsString]) -> anyhow::Result<()> {
         let dir = root.join(&self.dir);
         ensure!(!dir.exists(), "{} exists: remove it or name another --dir", dir.display());
         let python = root.join(".venv/bin/python");
@@ -118,11 +122,49 @@ impl ScriptArgs {
 
         let clients = root.join(CLIENTS_DIR);
         let mut command = Command::new(python);
-        command.arg(clients.join("benchmarks").join(name)).arg(binary).current_dir(&dir);
+        command.arg("-B").arg(clients.join("benchmarks").join(name));
+        command.arg(binary).args(words).current_dir(&dir);
         command.env("PYTHONPATH", clients).env("AWS_EC2_METADATA_DISABLED", "true");
         execute(&mut command)
             .with_context(|| format!("{name} left its files in {}", dir.display()))?;
         std::fs::remove_dir_all(&dir).with_context(|| format!("cannot remove {}", dir.display()))
+    }
+}
+
+#[derive(Args)]
+pub(super) struct HardwareArgs {
+    #[command(flatten)]
+    script: ScriptArgs,
+    /// A former Undercroft binary, measured as one more column under its file name. Repeatable.
+    #[arg(long, value_name = "BINARY")]
+    former: Vec<PathBuf>,
+    /// Adds two columns: MinIO with its defaults, and with encryption and TLS.
+    #[arg(long, value_name = "PEER", value_parser = ["minio"])]
+    against: Option<String>,
+    /// The rows to measure, with commas; docs/reference/performance.md lists them. [default: all]
+    #[arg(long)]
+    rows: Option<String>,
+    /// Runs of each server in each row; the table has their median.
+    #[arg(long, default_value_t = 5)]
+    rounds: u16,
+    /// Multiplies the numbers of objects and the lengths of runs.
+    #[arg(long, default_value_t = 1.0)]
+    scale: f64,
+}
+
+impl HardwareArgs {
+    /// The arguments of the script that follow the first binary.
+    fn words(&self) -> anyhow::Result<Vec<OsString>> {
+        let mut words = Vec::new();
+        for former in &self.former {
+            words.push(existing(former)?.into_os_string());
+        }
+        let mut flags =
+            vec![format!("--rounds={}", self.rounds), format!("--scale={}", self.scale)];
+        flags.extend(self.against.iter().map(|peer| format!("--against={peer}")));
+        flags.extend(self.rows.iter().map(|rows| format!("--rows={rows}")));
+        words.extend(flags.into_iter().map(OsString::from));
+        Ok(words)
     }
 }
 
@@ -165,6 +207,26 @@ mod tests {
             panic!("another benchmark");
         };
         assert_eq!(example.arguments, ["--dir", "here", "lsm"]);
+    }
+
+    #[test]
+    fn the_hardware_script_receives_its_options() {
+        let words = ["measure", "hardware", "--rows=start,fork", "--former=/", "--against=minio"];
+        let parsed = MeasureCommand::try_parse_from(words).unwrap();
+        let Some(BenchmarkProgram::Hardware(args)) = parsed.program else {
+            panic!("another benchmark");
+        };
+        let expected = ["/", "--rounds=5", "--scale=1", "--against=minio", "--rows=start,fork"];
+        assert_eq!(args.words().unwrap(), expected);
+    }
+
+    #[test]
+    fn the_model_of_a_spindle_has_the_calculated_costs() {
+        soak::needs!(Python);
+        let root = workspace_root();
+        let mut python = Command::new(root.join(".venv/bin/python"));
+        python.args(["-B", "-m", "unittest", "benchmarks.hardware.disk_model_test"]);
+        execute(python.current_dir(root.join(CLIENTS_DIR))).unwrap();
     }
 
     #[test]

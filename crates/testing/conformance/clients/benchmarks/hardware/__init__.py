@@ -1,0 +1,1 @@
+"""The parts of `hardware_bench.py`: simulated spindles, a delayed line, servers on them, and the rows."""
