@@ -9,6 +9,7 @@ mod certificates;
 mod clock;
 mod directories;
 mod file_systems;
+mod hard_disks;
 mod keyring;
 mod limits;
 mod metadata;
@@ -118,14 +119,18 @@ async fn examine_machine(
         peers::gather(&setup.peers, local, &node, &server, limit),
         certificates::gather(&setup.certificates, limit),
     );
-    let (keyring, refusal) = tokio::join!(
+    let (keyring, refusal, media) = tokio::join!(
         keyring::gather(setup, &drives, limit),
         metadata::refusal(setup, &server, reach.is_some(), limit),
+        hard_disks::gather(&drives, limit),
     );
     let is_dev = matches!(setup.mode, Mode::Dev { .. });
     let mut findings = server::judge(&server);
     findings.extend(single_store::examine(&setup.meta, &server, limit).await);
     findings.extend(directories::judge(&directories, is_dev, &setup.stores));
+    if !is_dev && setup.wishes.url.is_none() {
+        findings.extend(hard_disks::judge(&media, server.replicas()));
+    }
     findings.extend(private_files::judge(&private_files));
     findings
         .extend(keyring.iter().flat_map(|facts| keyring::judge(facts, &server, !peers.is_empty())));

@@ -2,11 +2,12 @@
 
 use std::path::Path;
 
-use control::health::{HealthSummary, Status};
+use control::health::{HealthSummary, MetadataHealth, Status};
 use control::status::GetStatus;
 use control::topology::nodes::ListedNode;
 use control::transport::client;
 
+use crate::hard_disks::ReplicaFacts;
 use crate::probe::TimeLimit;
 use crate::report::DoctorFinding;
 use crate::report::FindingTopic::Server;
@@ -27,6 +28,7 @@ pub(crate) struct ServerAnswer {
     problems: Vec<String>,
     warnings: Vec<String>,
     tolerance: String,
+    replicas: ReplicaFacts,
     pub(crate) nodes: Vec<ListedNode>,
 }
 
@@ -34,6 +36,13 @@ impl ServerFacts {
     pub(crate) fn process(&self) -> Option<u32> {
         match self {
             Self::Running { process, .. } => *process,
+            Self::Stopped | Self::Unknown(_) => None,
+        }
+    }
+
+    pub(crate) fn replicas(&self) -> Option<&ReplicaFacts> {
+        match self {
+            Self::Running { answer, .. } => answer.as_ref().ok().map(|answer| &answer.replicas),
             Self::Stopped | Self::Unknown(_) => None,
         }
     }
@@ -59,8 +68,9 @@ async fn ask(meta: &Path, limit: TimeLimit) -> Result<ServerFacts, String> {
     let answer = match limit.wait(client::call(meta, &GetStatus, &|_| {})).await {
         Some(Ok(Some(reply))) => {
             let tolerance = reply.tolerance_in_words();
+            let replicas = replica_facts(&reply.health.metadata);
             let HealthSummary { status, problems, warnings, .. } = reply.health;
-            Ok(ServerAnswer { status, problems, warnings, tolerance, nodes: reply.nodes })
+            Ok(ServerAnswer { status, problems, warnings, tolerance, replicas, nodes: reply.nodes })
         }
         Some(Ok(None)) => return Ok(ServerFacts::Stopped),
         Some(Err(error)) => Err(error.to_string()),
@@ -68,6 +78,13 @@ async fn ask(meta: &Path, limit: TimeLimit) -> Result<ServerFacts, String> {
     };
     let process = peer.pid().and_then(|id| u32::try_from(id).ok()).filter(|id| *id > 0);
     Ok(ServerFacts::Running { process, answer })
+}
+
+fn replica_facts(metadata: &MetadataHealth) -> ReplicaFacts {
+    ReplicaFacts {
+        drives: metadata.members.iter().filter_map(|member| member.drive.parse().ok()).collect(),
+        are_commits_fast: metadata.speed.is_some_and(|speed| !speed.waits_for_slow_drives),
+    }
 }
 
 pub(crate) fn judge(facts: &ServerFacts) -> Vec<DoctorFinding> {
@@ -119,6 +136,7 @@ mod tests {
                 problems,
                 warnings,
                 tolerance,
+                replicas: ReplicaFacts::default(),
                 nodes: Vec::new(),
             }));
             findings[0].assert_is(Level::Ok, "process 7");
