@@ -48,7 +48,7 @@ pub const KV_VALUE_MAX_BYTES: usize = 512 * 1024;
 pub const KV_BATCH_MAX_OPS: usize = 8192;
 /// Most bytes of keys and values in one batch: the largest transaction of tables, with its recovery log.
 pub const KV_BATCH_MAX_BYTES: usize = 19 << 20;
-/// Most guards and writes of a batch that every engine takes (etcd's default is 128). Those of objects are no larger.
+/// Most guards and writes of a batch that every engine takes (etcd's default is 128). Objects need no more.
 pub const SMALL_BATCH_MAX_OPS: usize = 96;
 /// Most bytes of a batch that every engine takes (etcd's default is 1.5 MiB).
 pub const SMALL_BATCH_MAX_BYTES: usize = 1 << 20;
