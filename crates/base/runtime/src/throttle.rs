@@ -1,19 +1,27 @@
-//! Background work takes turns, and while there is foreground work it takes a bounded share of the time.
+//! Background work takes turns, and yields to clients by how much they wait for the server.
 //!
-//! One lane: at most one piece of background work runs at a time in a process, the more urgent kind first. A
-//! piece is small (about a tenth of a second), so that whoever is more urgent never waits long. One that hangs, as
-//! a disk may, does not hold the others up for ever: it is left to itself.
+//! The *load* is the recent part of the time in which at least one client waits for the drives, the metadata or a processor.
+//! A request that waits for its own client adds nothing. Background work that delays clients raises the load, and so slows
+//! itself, down to a least share of the time. That share counts the time in which any lane works, so all lanes rest together
+//! and their number does not change how long clients are undisturbed.
 //!
-//! [`Urgency::Critical`] work is exempt: it takes no place in the lane, never rests, and causes no rest.
+//! Each lane runs one piece of work at a time, the more urgent kind first. A piece is small (about a tenth of a second), so
+//! that urgent work never waits long. A piece that hangs, as a disk may, loses its lane.
+//!
+//! [`Urgency::Critical`] work is exempt: it takes no lane, never rests, and causes no rest.
 
+mod pace;
+
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::Clock;
+use pace::{Background, Pace};
 
 /// How urgent a piece of background work is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,130 +37,185 @@ pub enum Urgency {
 /// See the module.
 pub struct Throttle {
     clock: Arc<dyn Clock>,
-    /// Part of the time that background work may take while there is foreground work: above 0, at most 1.
-    share: f64,
-    lane: Semaphore,
-    /// Foreground work under way.
+    lanes: usize,
+    free_lanes: Semaphore,
+    /// Requests that wait for the server.
     busy: AtomicU64,
     /// Repairs that wait for a turn.
     urgent: AtomicU64,
     state: Mutex<State>,
 }
 
-#[derive(Default)]
 struct State {
-    /// When foreground work last ended, on the monotonic clock.
-    last_busy: Option<Duration>,
-    /// No turn begins before this while there is foreground work.
-    rest_until: Duration,
+    pace: Pace,
     /// Turns begun so far: their numbers.
     turns: u64,
-    /// The turn that holds the lane, and when it began.
-    current: Option<(u64, Duration)>,
+    /// When each turn that holds a lane began, by its number. Removing an entry frees its lane.
+    running: BTreeMap<u64, Duration>,
 }
 
-/// Foreground work counts as going on for this long after its last piece has ended.
-const LINGER: Duration = Duration::from_millis(200);
-/// How often one who rests looks whether the foreground has gone quiet.
+/// How often resting work checks whether the load has fallen.
 const LOOK: Duration = Duration::from_millis(20);
 /// How long work that is not urgent lets repairs go first, at most.
 const YIELD_MAX: Duration = Duration::from_secs(1);
-/// A turn that takes longer does not hold the lane any more.
+/// A turn that takes longer does not hold its lane any more.
 const TURN_MAX: Duration = Duration::from_secs(10);
 
-/// Marks foreground work; ends when dropped.
-pub struct Foreground(Arc<Throttle>);
+/// Marks a client's request; ends when dropped.
+pub struct Foreground {
+    throttle: Arc<Throttle>,
+    is_counted: Mutex<bool>,
+}
 
 /// The right to do one piece of background work; ends when dropped.
 pub struct Turn<'a> {
-    _place: Option<LanePlace<'a>>,
-}
-
-/// Holds the lane. Dropping it charges the elapsed time.
-struct LanePlace<'a> {
     throttle: &'a Throttle,
-    number: u64,
-    began: Duration,
-    permit: Option<SemaphorePermit<'a>>,
+    /// `None` for critical work.
+    number: Option<u64>,
 }
 
 impl Throttle {
-    /// `share` is clamped to 1 % to 100 %.
+    /// A throttle with one lane. `share` is the part of the time that background work keeps under full load; it is clamped to
+    /// 1 % to 100 %.
     pub fn new(clock: Arc<dyn Clock>, share: f64) -> Self {
+        let pace = Pace::new(share.clamp(0.01, 1.0));
         Self {
             clock,
-            share: share.clamp(0.01, 1.0),
-            lane: Semaphore::new(1),
+            lanes: 1,
+            free_lanes: Semaphore::new(1),
             busy: AtomicU64::new(0),
             urgent: AtomicU64::new(0),
-            state: Mutex::default(),
+            state: Mutex::new(State { pace, turns: 0, running: BTreeMap::new() }),
         }
+    }
+
+    /// The same with this many lanes, at least one.
+    pub fn with_lanes(self, lanes: usize) -> Self {
+        let lanes = lanes.max(1);
+        Self { lanes, free_lanes: Semaphore::new(lanes), ..self }
+    }
+
+    /// The number of turns that may run at once.
+    pub fn lanes(&self) -> usize {
+        self.lanes
     }
 
     /// To be held while a request of a client is served.
     pub fn foreground(self: &Arc<Self>) -> Foreground {
-        self.busy.fetch_add(1, Ordering::AcqRel);
-        Foreground(self.clone())
+        let foreground = Foreground { throttle: self.clone(), is_counted: Mutex::new(false) };
+        foreground.resume();
+        foreground
     }
 
-    /// Whether there is foreground work, or was a moment ago.
+    /// Whether a client waits for the server, or did a moment ago.
     pub fn is_busy(&self) -> bool {
-        let now = self.clock.monotonic();
-        let last = self.state.lock().last_busy;
-        self.busy.load(Ordering::Acquire) > 0 || last.is_some_and(|last| now < last + LINGER)
+        self.current().pace.is_busy()
+    }
+
+    /// The load of this process's clients, 0 to 100.
+    pub fn load_percent(&self) -> u8 {
+        (self.current().pace.load() * 100.0).round() as u8
+    }
+
+    /// Reports the highest [`Self::load_percent`] of the other machines, whose clients use the same drives. It counts as this
+    /// machine's load for a few seconds.
+    pub fn set_peer_load(&self, percent: u8) {
+        self.current().pace.set_peer_load(f64::from(percent.min(100)) / 100.0);
     }
 
     /// Waits for a turn.
     pub async fn turn(&self, urgency: Urgency) -> Turn<'_> {
         if urgency == Urgency::Critical {
-            return Turn { _place: None };
+            return Turn { throttle: self, number: None };
         }
-        let waiting = (urgency == Urgency::Repair).then(|| Waiting::new(&self.urgent));
+        let _waiting = (urgency == Urgency::Repair).then(|| Waiting::new(&self.urgent));
         let asked = self.clock.monotonic();
+        let mut lane = self.free_lane().await;
         loop {
-            let permit = self.place_in_lane().await;
-            let now = self.clock.monotonic();
             let yields = urgency != Urgency::Repair
                 && self.urgent.load(Ordering::Acquire) > 0
-                && now < asked + YIELD_MAX;
-            let rest = self.state.lock().rest_until.saturating_sub(now);
-            let rests = !rest.is_zero() && self.is_busy();
-            if !yields && !rests {
-                drop(waiting);
-                let mut state = self.state.lock();
-                state.turns += 1;
-                let number = state.turns;
-                state.current = Some((number, now));
-                let place = LanePlace { throttle: self, number, began: now, permit };
-                return Turn { _place: Some(place) };
+                && self.clock.monotonic() < asked + YIELD_MAX;
+            if yields {
+                drop(lane);
+                self.clock.sleep(LOOK).await;
+                lane = self.free_lane().await;
+                continue;
             }
-            drop(permit);
-            let wait = if yields { LOOK } else { rest.min(LOOK) };
-            self.clock.sleep(wait.max(Duration::from_millis(1))).await;
+            match self.begin_turn() {
+                Ok(turn) => {
+                    lane.into_iter().for_each(SemaphorePermit::forget);
+                    return turn;
+                }
+                // The lane is kept meanwhile, so that turns begin in the order of their arrival.
+                Err(rest) => self.clock.sleep(rest.min(LOOK)).await,
+            }
         }
     }
-}
 
-impl Throttle {
-    /// Waits for the lane; `None` never comes, because the lane is not closed.
-    async fn place_in_lane(&self) -> Option<SemaphorePermit<'_>> {
-        let mut place = std::pin::pin!(self.lane.acquire());
+    /// Begins a turn in the caller's lane, or gives the rest that comes first.
+    fn begin_turn(&self) -> Result<Turn<'_>, Duration> {
+        let mut state = self.current();
+        if let Some(rest) = state.pace.rest() {
+            return Err(rest);
+        }
+        state.turns += 1;
+        let number = state.turns;
+        state.running.insert(number, self.clock.monotonic());
+        Ok(Turn { throttle: self, number: Some(number) })
+    }
+
+    /// Waits for a lane; `None` never comes, because the semaphore is not closed.
+    async fn free_lane(&self) -> Option<SemaphorePermit<'_>> {
+        let mut lane = std::pin::pin!(self.free_lanes.acquire());
         loop {
             tokio::select! {
                 biased;
-                permit = &mut place => return permit.ok(),
-                () = self.clock.sleep(TURN_MAX) => self.pass_by(),
+                permit = &mut lane => return permit.ok(),
+                () = self.clock.sleep(TURN_MAX) => drop(self.current()),
             }
         }
     }
 
-    /// Opens the lane if the turn that holds it hangs.
-    fn pass_by(&self) {
-        let now = self.clock.monotonic();
+    /// The state, brought up to the present. This also frees the lanes of turns that hang.
+    fn current(&self) -> MutexGuard<'_, State> {
         let mut state = self.state.lock();
-        if state.current.is_some_and(|(_, began)| now >= began + TURN_MAX) {
-            state.current = None;
-            self.lane.add_permits(1);
+        let now = self.clock.monotonic();
+        let background =
+            if state.running.is_empty() { Background::Idle } else { Background::Working };
+        state.pace.advance(now, background);
+        while let Some(oldest) = state.running.first_entry()
+            && now >= *oldest.get() + TURN_MAX
+        {
+            oldest.remove();
+            self.free_lanes.add_permits(1);
+        }
+        state
+    }
+
+    /// Called when the first request begins to wait, and when the last one stops.
+    fn note_clients(&self) {
+        let mut state = self.current();
+        // Two such calls may overtake each other, so the count is read again under the lock.
+        state.pace.set_waiting_clients(self.busy.load(Ordering::Acquire) > 0);
+    }
+}
+
+impl Foreground {
+    /// The request waits for its client, and adds no load until [`Self::resume`].
+    pub fn pause(&self) {
+        let mut is_counted = self.is_counted.lock();
+        let was_counted = std::mem::replace(&mut *is_counted, false);
+        if was_counted && self.throttle.busy.fetch_sub(1, Ordering::AcqRel) == 1 {
+            self.throttle.note_clients();
+        }
+    }
+
+    /// The client waits for the server again.
+    pub fn resume(&self) {
+        let mut is_counted = self.is_counted.lock();
+        let was_counted = std::mem::replace(&mut *is_counted, true);
+        if !was_counted && self.throttle.busy.fetch_add(1, Ordering::AcqRel) == 0 {
+            self.throttle.note_clients();
         }
     }
 }
@@ -175,25 +238,17 @@ impl Drop for Waiting<'_> {
 
 impl Drop for Foreground {
     fn drop(&mut self) {
-        let now = self.0.clock.monotonic();
-        self.0.state.lock().last_busy = Some(now);
-        self.0.busy.fetch_sub(1, Ordering::AcqRel);
+        self.pause();
     }
 }
 
-impl Drop for LanePlace<'_> {
+impl Drop for Turn<'_> {
     fn drop(&mut self) {
-        let now = self.throttle.clock.monotonic();
-        let worked = now.saturating_sub(self.began).min(TURN_MAX);
-        let rest = worked.mul_f64((1.0 - self.throttle.share) / self.throttle.share);
-        let mut state = self.throttle.state.lock();
-        state.rest_until = state.rest_until.max(now + rest);
-        match state.current {
-            Some((number, _)) if number == self.number => state.current = None,
-            // Its place in the lane was given to another.
-            _ => {
-                self.permit.take().into_iter().for_each(SemaphorePermit::forget);
-            }
+        // A turn that hung has lost its lane already.
+        if let Some(number) = self.number
+            && self.throttle.current().running.remove(&number).is_some()
+        {
+            self.throttle.free_lanes.add_permits(1);
         }
     }
 }
@@ -212,6 +267,49 @@ mod tests {
         for _ in 0..20 {
             tokio::task::yield_now().await;
         }
+    }
+
+    fn turn_at_once(throttle: &Throttle, urgency: Urgency) -> Option<Turn<'_>> {
+        let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+        match std::pin::pin!(throttle.turn(urgency)).poll(&mut context) {
+            std::task::Poll::Ready(turn) => Some(turn),
+            std::task::Poll::Pending => None,
+        }
+    }
+
+    #[test]
+    fn lanes_work_together_and_rest_together() {
+        let clock = Arc::new(SimClock::default());
+        let throttle = Arc::new(Throttle::new(clock.clone(), 0.2).with_lanes(3));
+        let _busy = throttle.foreground();
+        let mut turns: Vec<_> =
+            std::iter::from_fn(|| turn_at_once(&throttle, Urgency::Repair)).collect();
+        assert_eq!(turns.len(), 3);
+        clock.advance(Duration::from_secs(1));
+        turns.pop();
+        assert!(turn_at_once(&throttle, Urgency::Repair).is_none(), "a free lane rests too");
+        turns.clear();
+        clock.advance(Duration::from_millis(3990));
+        assert!(turn_at_once(&throttle, Urgency::Repair).is_none());
+        clock.advance(Duration::from_millis(10));
+        assert!(turn_at_once(&throttle, Urgency::Repair).is_some());
+    }
+
+    #[test]
+    fn a_request_that_waits_for_its_client_is_no_load() {
+        let (clock, throttle) = throttle();
+        let request = throttle.foreground();
+        request.pause();
+        request.pause();
+        clock.advance(Duration::from_secs(2));
+        assert_eq!(throttle.load_percent(), 0);
+        request.resume();
+        request.resume();
+        clock.advance(Duration::from_secs(2));
+        assert_eq!(throttle.load_percent(), 100);
+        drop(request);
+        clock.advance(Duration::from_secs(2));
+        assert_eq!(throttle.load_percent(), 0);
     }
 
     #[tokio::test]
@@ -260,9 +358,7 @@ mod tests {
         });
         settle().await;
         drop(busy);
-        clock.advance(LINGER);
-        settle().await;
-        clock.advance(LOOK);
+        clock.advance(Duration::from_secs(1));
         settle().await;
         next.await.expect("nobody is disturbed");
     }
@@ -271,13 +367,7 @@ mod tests {
     fn critical_work_never_waits_and_causes_no_rest() {
         let (clock, throttle) = throttle();
         let _busy = throttle.foreground();
-        let at_once = |urgency| {
-            let mut context = std::task::Context::from_waker(std::task::Waker::noop());
-            match std::pin::pin!(throttle.turn(urgency)).poll(&mut context) {
-                std::task::Poll::Ready(turn) => Some(turn),
-                std::task::Poll::Pending => None,
-            }
-        };
+        let at_once = |urgency| turn_at_once(&throttle, urgency);
         let critical = at_once(Urgency::Critical).expect("the lane is free");
         clock.advance(Duration::from_secs(1));
         drop(critical);
@@ -327,17 +417,17 @@ mod tests {
         settle().await;
         clock.advance(TURN_MAX / 2);
         settle().await;
-        assert_eq!(throttle.lane.available_permits(), 0);
+        assert_eq!(throttle.free_lanes.available_permits(), 0);
         clock.advance(TURN_MAX);
         settle().await;
         clock.advance(Duration::from_secs(1));
         next.await.expect("it was let by");
-        assert_eq!(throttle.lane.available_permits(), 1);
+        assert_eq!(throttle.free_lanes.available_permits(), 1);
         // Whoever hung comes back, and the lane is as wide as it was.
         let other = throttle.turn(Urgency::Repair).await;
         drop(hanging);
-        assert_eq!(throttle.lane.available_permits(), 0);
+        assert_eq!(throttle.free_lanes.available_permits(), 0);
         drop(other);
-        assert_eq!(throttle.lane.available_permits(), 1);
+        assert_eq!(throttle.free_lanes.available_permits(), 1);
     }
 }

@@ -142,7 +142,7 @@ impl Gateway {
             label: self.label(),
             memory_budget_bytes: MEMORY_BYTES,
             cache_bytes: 0,
-            throttle: Arc::new(Throttle::new(clock, 0.5)),
+            throttle: Arc::new(Throttle::new(clock, 0.5).with_lanes(4)),
             keys: objects::KeySources::seeded(1),
             upkeep: UpkeepOptions {
                 scrub_pass: Duration::from_secs(60),

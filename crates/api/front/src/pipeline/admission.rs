@@ -46,7 +46,7 @@ pub(super) struct Admission {
 pub(super) struct Ticket {
     _place: FairPermit,
     anonymous_pass: Option<FairPermit>,
-    _foreground: Option<Foreground>,
+    pub(super) foreground: Option<Arc<Foreground>>,
 }
 
 impl Ticket {
@@ -74,9 +74,9 @@ impl Admission {
             pass = Some(self.acquire(&self.anonymous_passes, Claimant::Server).await?);
         }
         // Background work yields to a waiting request, too.
-        let foreground = self.throttle.as_ref().map(Throttle::foreground);
+        let foreground = self.throttle.as_ref().map(|throttle| Arc::new(throttle.foreground()));
         let place = self.acquire(&self.places, claimant).await?;
-        Ok(Ticket { _place: place, anonymous_pass: pass, _foreground: foreground })
+        Ok(Ticket { _place: place, anonymous_pass: pass, foreground })
     }
 
     async fn acquire(

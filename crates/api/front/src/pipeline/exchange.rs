@@ -223,7 +223,11 @@ impl Exchange {
         if let Some(turn) = self.meter.count_work(1) {
             turn.wait().await;
         }
-        self.ticket = Some(self.instruments.admission.admit(claimant).await?);
+        let ticket = self.instruments.admission.admit(claimant).await?;
+        if let Some(foreground) = &ticket.foreground {
+            self.meter.foreground.get_or_init(|| Arc::downgrade(foreground));
+        }
+        self.ticket = Some(ticket);
         self.marks.admitted = Some(self.elapsed());
         Ok(())
     }
@@ -264,6 +268,7 @@ impl Exchange {
     /// Records the status, and returns the value of `Server-Timing`.
     pub(super) fn begin_reply(&mut self, status: StatusCode) -> HeaderValue {
         self.summary.status = Some(status);
+        self.meter.pause_foreground();
         let phases = self.phases_until(self.elapsed());
         self.phases.insert(phases).to_header()
     }

@@ -3,7 +3,7 @@
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt as _;
 use http_body_util::combinators::UnsyncBoxBody;
 use parking_lot::Mutex;
-use runtime::{Claimant, Clock, FairPermit, FairSemaphore};
+use runtime::{Claimant, Clock, FairPermit, FairSemaphore, Foreground};
 use types::AccountId;
 
 use super::bill::{RequestBill, TenantTraffic};
@@ -52,6 +52,8 @@ pub(super) struct Meter {
     /// Set when a rate limit has let the request pass.
     pub(super) allowance: OnceLock<Arc<RateAllowance>>,
     pub(super) bill: Mutex<RequestBill>,
+    /// Set at admission. Weak, because the mark ends with the ticket, and a discarded body outlives that.
+    pub(super) foreground: OnceLock<Weak<Foreground>>,
 }
 
 impl Meter {
@@ -74,6 +76,7 @@ impl Meter {
             claimant: OnceLock::new(),
             allowance: OnceLock::new(),
             bill: Mutex::default(),
+            foreground: OnceLock::new(),
         }
     }
 
@@ -122,6 +125,19 @@ impl Meter {
     /// Whether the face has asked the connection for bytes, which makes hyper send `100 Continue`.
     pub(super) fn was_polled(&self) -> bool {
         self.was_polled.load(Ordering::Relaxed)
+    }
+
+    /// The request waits for its client, so background work need not yield to it.
+    pub(super) fn pause_foreground(&self) {
+        if let Some(foreground) = self.foreground.get().and_then(Weak::upgrade) {
+            foreground.pause();
+        }
+    }
+
+    pub(super) fn resume_foreground(&self) {
+        if let Some(foreground) = self.foreground.get().and_then(Weak::upgrade) {
+            foreground.resume();
+        }
     }
 
     pub(super) fn set_authenticated(&self) {
@@ -208,6 +224,7 @@ impl IncomingBody {
         if let Some(since) = self.waiting_since.take() {
             let waited = self.meter.clock.monotonic().saturating_sub(since);
             self.meter.waited_us.fetch_add(waited.as_micros() as u64, Ordering::Relaxed);
+            self.meter.resume_foreground();
         }
     }
 }
@@ -224,8 +241,9 @@ impl Body for IncomingBody {
         let frame = this.poll_paced(cx);
         if frame.is_ready() {
             this.stop_waiting();
-        } else {
-            this.waiting_since.get_or_insert_with(|| this.meter.clock.monotonic());
+        } else if this.waiting_since.is_none() {
+            this.waiting_since = Some(this.meter.clock.monotonic());
+            this.meter.pause_foreground();
         }
         frame
     }

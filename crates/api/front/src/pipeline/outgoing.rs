@@ -89,11 +89,13 @@ impl OutgoingBody {
             }
             ReplyBody::Stream(stream, left) => (stream, left),
         };
+        exchange.meter().resume_foreground();
         let Poll::Ready(piece) = exchange.span().in_scope(|| stream.as_mut().poll_next(cx)) else {
             exchange.begin_stall();
             return Poll::Pending;
         };
         exchange.end_stall();
+        exchange.meter().pause_foreground();
         let why = match piece {
             Some(Ok(bytes)) if left.is_none_or(|left| bytes.len() as u64 <= left) => {
                 *left = left.map(|left| left - bytes.len() as u64);

@@ -238,6 +238,32 @@ async fn forwarded_headers_count_from_trusted_proxies_alone() {
 }
 
 #[tokio::test]
+async fn a_request_slows_background_work_only_while_its_client_waits() {
+    let clock = Arc::new(SimClock::default());
+    let throttle = Arc::new(Throttle::new(clock.clone(), 0.5));
+    let (pipeline, _) = pipeline(Api::S3, |config| config.throttle = Some(throttle.clone()));
+    let stays_busy = || {
+        clock.advance(HALF_SECOND);
+        throttle.is_busy()
+    };
+    let mut download = pipeline.handle(get("/stream", Some(1)), peer()).await.into_body();
+    assert!(!stays_busy(), "the client has not asked for the body");
+    assert!(download.frame().now_or_never().is_none());
+    assert!(stays_busy(), "the face has no bytes yet");
+    assert!(download.frame().await.is_some());
+    assert!(!stays_busy(), "the client has paused");
+
+    let silent = StreamBody::new(futures::stream::pending::<Result<Frame<Bytes>, Infallible>>());
+    let mut upload = Box::pin(pipeline.handle(get("/read", Some(1)).map(|_| silent), peer()));
+    assert!(upload.as_mut().now_or_never().is_none());
+    assert!(!stays_busy(), "the client sends nothing");
+
+    let mut hanging = Box::pin(fetch(&pipeline, "/hang", Some(1)));
+    assert_eq!(hanging.as_mut().now_or_never(), None);
+    assert!(stays_busy());
+}
+
+#[tokio::test]
 async fn only_authenticated_requests_take_a_place_and_slow_background_work() {
     let throttle = Arc::new(Throttle::new(Arc::new(SimClock::default()), 0.5));
     let (pipeline, clock) = pipeline(Api::Admin, |config| {

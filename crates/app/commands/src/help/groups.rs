@@ -42,6 +42,7 @@ pub(super) const SETTINGS: &[(&str, &[&str])] = &[
             "keep-free",
             "scrub",
             "repair",
+            "background-share",
             "memory",
             "object-cache",
             "feed-limit",

@@ -253,6 +253,17 @@ pub(crate) struct ServerArgs {
         value_parser = long_time
     )]
     pub(crate) repair_after: Duration,
+    /// Part of the time that repair and other background work keep under full client load, 1% to 100%.
+    ///
+    /// They also get the time that clients leave idle. Raise it to finish a repair sooner, or lower it to favour clients.
+    #[arg(
+        long,
+        value_name = "PERCENT",
+        env = "UNDERCROFT_BACKGROUND_SHARE",
+        default_value = "20%",
+        value_parser = background_share
+    )]
+    pub(crate) background_share: f64,
     /// Space to keep free on each drive, such as 5% or 20GiB.
     ///
     /// At this threshold a drive takes no new data. 256 MiB always stay free for deletes.
@@ -361,6 +372,14 @@ impl KeepFree {
 }
 
 /// Parses the flags of one command.
+/// Gives a fraction, 0.01 to 1. The sign is required, because a bare 1 could mean either end of the range.
+fn background_share(text: &str) -> Result<f64, String> {
+    let percent = text.strip_suffix('%').and_then(|number| number.parse::<u8>().ok());
+    let percent = percent.filter(|percent| (1..=100).contains(percent));
+    let percent = percent.ok_or("give a whole percentage from 1% to 100%, such as 50%")?;
+    Ok(f64::from(percent) / 100.0)
+}
+
 fn idle_time(text: &str) -> Result<Duration, String> {
     let idle = Some(time(text)?).filter(|idle| (1..=3600).contains(&idle.as_secs()));
     idle.ok_or_else(|| "give a time from 1s to 1h".to_owned())

@@ -144,6 +144,8 @@ pub(crate) struct ServerConfig {
     pub(crate) scrub_pass: Duration,
     /// See [`ServerArgs::repair_after`].
     pub(crate) repair_after: Duration,
+    /// See [`ServerArgs::background_share`]; 0.01 to 1.
+    pub(crate) background_share: f64,
     /// See [`ServerArgs::keep_free`].
     pub(crate) keep_free: KeepFree,
     /// See [`ServerArgs::memory`].
@@ -315,6 +317,7 @@ impl ServerConfig {
             backups: if serves_drives { backups } else { backups.without_default() },
             scrub_pass: server.scrub_pass,
             repair_after: server.repair_after,
+            background_share: server.background_share,
             keep_free: server.keep_free,
             memory,
             object_cache: server.object_cache.map(|size| size.0),

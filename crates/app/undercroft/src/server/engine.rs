@@ -1,5 +1,6 @@
 //! Starts the object engine on an open cluster, and stops it when the services have ended.
 
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use anyhow::{Context, bail};
@@ -23,8 +24,10 @@ use super::serving::serve_engine;
 use crate::config::ServerConfig;
 use crate::listeners::EarlyListeners;
 
-/// Part of the time that background work may take while clients are served.
-const BACKGROUND_SHARE: f64 = 0.2;
+/// With fewer lanes of background work, the drives idle while a repair waits for its syncs.
+const LANES_MIN: usize = 4;
+/// More lanes only lengthen the queues in which clients wait.
+const LANES_MAX: usize = 16;
 
 pub(super) async fn serve(
     config: &mut ServerConfig,
@@ -100,6 +103,9 @@ async fn start_engine(
             "the object cache is smaller than --object-cache, because the budget has no more room: raise --memory"
         );
     }
+    let cores = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
+    let lanes = cluster.carrier.drives().len().max(cores).clamp(LANES_MIN, LANES_MAX);
+    let throttle = Throttle::new(runtime.clock.clone(), config.background_share).with_lanes(lanes);
     let engine = EngineConfig {
         kv: cluster.kv.clone(),
         carrier,
@@ -112,7 +118,7 @@ async fn start_engine(
             .label(&format!("undercroft {command}, process {}", std::process::id())),
         memory_budget_bytes: config.memory.body_bytes(),
         cache_bytes,
-        throttle: Arc::new(Throttle::new(runtime.clock.clone(), BACKGROUND_SHARE)),
+        throttle: Arc::new(throttle),
         // The keyring comes later, from its file.
         keys: KeySources { keyring: None, service: expiring.vault.clone().map(|it| it as _) },
         upkeep: UpkeepOptions {
