@@ -55,6 +55,11 @@ impl Budget {
         self.total * UNIT_BYTES / 8 * 3
     }
 
+    /// The size of the whole budget.
+    pub fn total_bytes(&self) -> usize {
+        self.total * UNIT_BYTES
+    }
+
     /// Bytes that no request holds.
     pub fn available(&self) -> usize {
         self.units.available() * UNIT_BYTES

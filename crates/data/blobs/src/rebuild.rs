@@ -1,5 +1,5 @@
-//! Making some shards of a blob again from the others: read, verified and decoded as for a client, a few stripes at
-//! a time, and only the wanted shards encoded and written. The stripes behind are on their way while those before
+//! Making some shards of a blob again from the others: read, verified and decoded as for a client, a window of stripes
+//! at a time, and only the wanted shards encoded and written. The stripes behind are on their way while those before
 //! them are written. Where a shard only goes from one drive to another, its own frames are taken over instead.
 //!
 //! Not here: which shards, on which drives, and what becomes of the new copies (`repair`).
@@ -22,8 +22,12 @@ use super::fetch::Fetcher;
 use super::{BlobStore, Inner, OnDamage, ShardCopy, StoredBlob, VoidQueue};
 use crate::error::ReadError;
 
-/// About how many bytes of a blob are read at once. Twice as many are held.
-const WINDOW_BYTES: usize = 2 << 20;
+/// Bytes of a blob that are read at once, however small the budget is.
+const WINDOW_MIN_BYTES: u64 = 2 << 20;
+/// Most frames in one read of a shard: 4 MiB, which a spinning disk transfers in the time of two or three seeks.
+const WINDOW_MAX_STRIPES: u64 = 64;
+/// A window grows until its rebuild holds one such part of the budget.
+const BUDGET_PARTS: usize = 8;
 /// A drive that has not taken a step by now will not.
 const STEP_MAX: Duration = Duration::from_secs(30);
 /// A drive that takes longer to give frames of a shard that leaves it is not asked again: they are decoded.
@@ -38,6 +42,8 @@ pub struct Rebuild {
     shards: Vec<NewShard>,
     /// A copy of each new shard that is thought to be whole, in their order; `None` when they are decoded.
     originals: Option<Vec<ShardCopy>>,
+    /// Stripes that are read at once.
+    window: u64,
     /// The next stripe to read.
     next: u64,
     /// Stripes that were read and not yet written.
@@ -102,14 +108,23 @@ impl Drop for Made {
 
 impl BlobStore {
     /// Bytes of memory that a rebuild of `count` shards holds.
-    pub fn rebuild_bytes(geometry: Geometry, len: u64, count: usize) -> usize {
+    pub fn rebuild_bytes(&self, geometry: Geometry, len: u64, count: usize) -> usize {
         let shape = BlobShape { geometry, len };
-        let stripes = shape.stripes().min(window(shape)) as usize;
+        // One window is read while the one before it is written.
+        let stripes = shape.stripes().min(2 * self.rebuild_window(shape, count)) as usize;
         let frame = shape.frame_len(0);
-        let windows = 2 * stripes * (geometry.data() + count) * frame;
+        let windows = stripes * (geometry.data() + count) * frame;
         // Small shards stay in memory until they are committed.
         let small = shape.shard_len() <= SHARD_FILE_MIN_BYTES + FRAME_BYTES as u64;
         windows + if small { count * shape.shard_len() as usize } else { 0 }
+    }
+
+    /// Stripes that a rebuild of `count` shards reads at once.
+    fn rebuild_window(&self, shape: BlobShape, count: usize) -> u64 {
+        let held_per_stripe = 2 * (shape.geometry.data() + count) * FRAME_BYTES;
+        let affordable = self.budget().total_bytes() / BUDGET_PARTS / held_per_stripe;
+        let least = (WINDOW_MIN_BYTES / shape.stripe_bytes()).max(1);
+        (affordable as u64).min(WINDOW_MAX_STRIPES).max(least)
     }
 
     /// Begins to make shards of `blob` again, each with the drive it goes to; `blob.copies` are those that may be
@@ -147,8 +162,18 @@ impl BlobStore {
         };
         let shards = join_all(new.collect::<Vec<_>>().into_iter().map(create)).await;
         let fetcher = Fetcher::new(store.clone(), blob, on_damage, None);
-        let (originals, next, ready) = (None, 0, None);
-        Rebuild { store, fetcher, shape, codec, shards, originals, next, ready, _held: held }
+        Rebuild {
+            store,
+            fetcher,
+            shape,
+            codec,
+            shards,
+            originals: None,
+            window: self.rebuild_window(shape, wanted.len()),
+            next: 0,
+            ready: None,
+            _held: held,
+        }
     }
 }
 
@@ -166,7 +191,7 @@ impl Rebuild {
     /// See [`ReadError`]: the shards cannot be made.
     pub async fn advance(&mut self) -> Result<bool, ReadError> {
         let ready = self.ready.take();
-        let stripes = self.next..self.shape.stripes().min(self.next + window(self.shape));
+        let stripes = self.next..self.shape.stripes().min(self.next + self.window);
         let range = 0..self.shape.len;
         let (store, shards) = (&*self.store, &mut self.shards);
         let write = async {
@@ -356,9 +381,4 @@ impl Inner {
             }
         }
     }
-}
-
-/// Stripes that are read at once.
-fn window(shape: BlobShape) -> u64 {
-    (WINDOW_BYTES as u64 / shape.stripe_bytes()).max(1)
 }

@@ -92,7 +92,18 @@ impl ShareKeeper {
             // The causes of a follower's request reach the leader by themselves; those of a former leader's do not.
             self.sweeps.ask_leader();
         }
+        if self.engine.is_repairing() {
+            self.follow_peer_load().await;
+        }
         Ok(())
+    }
+
+    /// Repair uses the drives of all machines, so it also yields to the clients of the others.
+    async fn follow_peer_load(&self) {
+        let statuses = self.node.peer_statuses(SURVEY_PATIENCE).await;
+        if let Some(highest) = statuses.values().map(|status| status.load_percent).max() {
+            self.engine.throttle().set_peer_load(highest);
+        }
     }
 
     async fn survey(&mut self) {

@@ -87,6 +87,9 @@ pub struct NodeStatus {
     /// The places that hold its keyring; absent in releases that seal no objects.
     #[serde(default)]
     keyring_holders: Option<KeyringHolders>,
+    /// See [`runtime::Throttle::load_percent`]; absent before 0.4.
+    #[serde(default)]
+    pub(super) load_percent: u8,
 }
 
 impl NodeStatus {
@@ -167,6 +170,7 @@ impl StatusServer {
             recent_shards: Some(self.engine.recent_shards()),
             unrecoverable: Some(figures.unrecoverable),
             keyring_holders: Some(self.keyring.holders()),
+            load_percent: self.engine.throttle().load_percent(),
         }
     }
 

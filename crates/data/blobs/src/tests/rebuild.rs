@@ -5,6 +5,9 @@ use net::ShardTransport as _;
 use super::drives::Faults;
 use super::*;
 
+/// With it a blob of a few megabytes takes several windows.
+const SMALL_BUDGET_BYTES: usize = 32 << 20;
+
 fn id(blob: &StoredBlob, copy: &ShardCopy) -> ShardId {
     ShardId { blob: blob.id, index: copy.index, copy: copy.copy }
 }
@@ -17,7 +20,7 @@ async fn payloads(bench: &Bench, blob: &StoredBlob, copy: &ShardCopy) -> Vec<Byt
 
 impl Bench {
     async fn begin(&self, blob: &StoredBlob, wanted: &[(u8, DriveId)]) -> Rebuild {
-        let bytes = BlobStore::rebuild_bytes(blob.geometry, blob.len, wanted.len());
+        let bytes = self.store.rebuild_bytes(blob.geometry, blob.len, wanted.len());
         let held = self.store.budget().acquire_patiently(bytes).await;
         self.store.rebuild(HOME, blob.clone(), wanted, self.on_damage(), held).await
     }
@@ -40,7 +43,7 @@ async fn any_shards_are_made_again_from_the_others() {
     ] {
         let bytes = pattern(len);
         for first in 0..geometry(text).total() as u8 {
-            let bench = Bench::new(text, 12);
+            let bench = Bench::with_budget(text, 12, SMALL_BUDGET_BYTES);
             let blob = bench.write(&bytes).await.expect("healthy drives");
             let parity = blob.geometry.parity();
             let lost: Vec<u8> =
@@ -77,7 +80,7 @@ async fn a_shard_that_moves_takes_its_frames_along_while_they_are_whole() {
     let bytes = pattern(9_000_000);
     for index in [1, 4] {
         for is_whole in [true, false] {
-            let bench = Bench::new("3+2", 5);
+            let bench = Bench::with_budget("3+2", 5, SMALL_BUDGET_BYTES);
             let blob = bench.write(&bytes).await.expect("healthy drives");
             let copy = blob.copies[index];
             let expected = payloads(&bench, &blob, &copy).await;
@@ -102,7 +105,7 @@ async fn a_shard_that_moves_takes_its_frames_along_while_they_are_whole() {
 #[tokio::test]
 async fn what_is_partly_damaged_gives_what_it_has() {
     let bytes = pattern(5_000_000);
-    let bench = Bench::new("3+2", 5);
+    let bench = Bench::with_budget("3+2", 5, SMALL_BUDGET_BYTES);
     let blob = bench.write(&bytes).await.expect("healthy drives");
     // In every stripe at most two are damaged; of no shard all frames are whole.
     for (index, copy) in blob.copies.iter().enumerate() {
@@ -135,7 +138,7 @@ async fn a_drive_that_fails_costs_its_shard_and_no_other() {
         Faults { fail_at_commit: true, ..none() },
         Faults { hang_at_commit: true, ..none() },
     ] {
-        let bench = Bench::new("3+2", 5);
+        let bench = Bench::with_budget("3+2", 5, SMALL_BUDGET_BYTES);
         let blob = bench.write(&bytes).await.expect("healthy drives");
         bench.drives.set(drive(70), faults.clone());
         bench.drives.set(drive(71), none());
@@ -154,6 +157,20 @@ async fn a_drive_that_fails_costs_its_shard_and_no_other() {
         assert_eq!(void, if begun { vec![0] } else { vec![] }, "{faults:?}");
         drop(made);
         assert_eq!(bench.void().iter().map(|shard| shard.index).collect::<Vec<_>>(), [1]);
+    }
+}
+
+#[tokio::test]
+async fn reads_grow_with_the_budget_up_to_four_mebibytes_a_shard() {
+    let bytes = pattern(2 * 65 * 65_536);
+    for (budget_mib, frames) in [(8, 16), (96, 32), (1024, 64)] {
+        let bench = Bench::with_budget("2+1", 3, budget_mib << 20);
+        let mut blob = bench.write(&bytes).await.expect("healthy drives");
+        let lost = blob.copies.remove(0);
+        let mut rebuild = bench.begin(&blob, &[(lost.index, lost.drive)]).await;
+        while rebuild.advance().await.expect("enough shards") {}
+        let longest = bench.drives.asked().iter().map(|asked| asked.count).max();
+        assert_eq!(longest, Some(frames), "{budget_mib} MiB");
     }
 }
 

@@ -3,12 +3,16 @@
 //! The throttle charges a turn's elapsed time, and under load most of that is waiting. So small blobs go in large
 //! groups whose waits overlap, and only the reading takes a turn: the group's syncs and commits, which it shares with
 //! the clients, fall into the rest after the turn.
+//!
+//! Large blobs take a lane each, so that the drives read one blob while they sync another. They share their commits too.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use blobs::{Held, OnDamage, Rebuild, StoredBlob};
+use blobs::{Held, Made, OnDamage, Rebuild, StoredBlob};
 use futures::future::join_all;
+use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, stream};
 use object_records::repair::{Missed, Reason};
 use parking_lot::Mutex;
@@ -26,9 +30,15 @@ use crate::repair::marks::InRepair;
 const GROUP_BYTES: u64 = 32 << 20;
 /// Small blobs that are read at a time: a client's read may queue behind them.
 const READS_AT_ONCE: usize = 64;
+/// No large blob joins a group after this time. That bounds the work that a crash loses, and the delay of a pause.
+const LARGE_GROUP_TIME: Duration = Duration::from_secs(3);
+/// Large blobs together hold one such part of the budget. They keep it while they rest, and clients need room to read ahead.
+const LARGE_BUDGET_PARTS: usize = 4;
 
 /// A job whose shards are written but not yet durable, or the reason why they are not.
 type WrittenShards<'a> = Result<(Rebuild, RunningJob<'a>), Mended>;
+/// The same with durable shards, which hold no memory.
+type SyncedShards<'a> = Result<(Made, RunningJob<'a>), Mended>;
 
 struct RunningJob<'a> {
     job: &'a Job,
@@ -39,19 +49,51 @@ struct RunningJob<'a> {
 }
 
 impl Engine {
-    /// Does a job of any size, in as many turns as it takes.
-    pub(super) async fn mend_alone(
+    /// Does the first of some large jobs, and those behind it that can begin within [`LARGE_GROUP_TIME`]. Returns their
+    /// outcomes in order.
+    pub(super) async fn mend_large(
         &self,
-        job: &Job,
+        jobs: &[Job],
         doubts: &Mutex<Vec<Doubt>>,
-    ) -> Result<Mended, Failure> {
-        let held = self.inner.blobs.budget().acquire_patiently(job.memory_bytes()).await;
-        let written = self.write_shards(job, held, Some(job.urgency)).await;
-        self.finish_jobs(vec![written], doubts).await.pop().unwrap_or(Ok(Mended::Again))
+    ) -> Vec<Result<Mended, Failure>> {
+        let clock = &self.inner.runtime.clock;
+        let budget = self.inner.blobs.budget();
+        let last_start = clock.monotonic() + LARGE_GROUP_TIME;
+        let mut waiting = jobs.iter().enumerate().peekable();
+        let mut running = FuturesUnordered::new();
+        let mut held_bytes = 0;
+        let mut synced = BTreeMap::new();
+        loop {
+            while let Some(&(place, job)) = waiting.peek()
+                && running.len() < self.inner.throttle.lanes()
+                && (place == 0 || clock.monotonic() < last_start)
+            {
+                let bytes = job.memory_bytes(&self.inner.blobs);
+                // Running jobs stand still while this loop waits, so only a job that is alone may wait for memory.
+                let held = if running.is_empty() {
+                    Some(budget.acquire_patiently(bytes).await)
+                } else if held_bytes + bytes <= budget.total_bytes() / LARGE_BUDGET_PARTS {
+                    budget.try_extra(bytes)
+                } else {
+                    None
+                };
+                let Some(held) = held else { break };
+                waiting.next();
+                held_bytes += bytes;
+                running.push(async move {
+                    let written = self.write_shards(job, held, Some(job.urgency)).await;
+                    (place, bytes, sync_shards(written).await)
+                });
+            }
+            let Some((place, bytes, shards)) = running.next().await else { break };
+            held_bytes -= bytes;
+            synced.insert(place, shards);
+        }
+        self.commit_jobs(synced.into_values().collect(), doubts).await
     }
 
     /// Does small jobs, as many in one turn as there is memory for. Returns their outcomes in order.
-    pub(super) async fn mend_together(
+    pub(super) async fn mend_small(
         &self,
         jobs: &[Job],
         doubts: &Mutex<Vec<Doubt>>,
@@ -63,7 +105,7 @@ impl Engine {
                 if job.urgency != first.urgency || bytes >= GROUP_BYTES {
                     break;
                 }
-                sizes.push(job.memory_bytes());
+                sizes.push(job.memory_bytes(&self.inner.blobs));
                 bytes += job.blob.location.len;
             }
             let held = self.inner.blobs.budget().acquire_some(&sizes).await;
@@ -73,9 +115,10 @@ impl Engine {
                 .map(|(job, held)| self.write_shards(job, held, None))
                 .collect();
             let turn = self.inner.throttle.turn(first.urgency).await;
-            let written = stream::iter(writes).buffered(READS_AT_ONCE).collect().await;
+            let written: Vec<_> = stream::iter(writes).buffered(READS_AT_ONCE).collect().await;
             drop(turn);
-            mended.extend(self.finish_jobs(written, doubts).await);
+            let synced = join_all(written.into_iter().map(sync_shards)).await;
+            mended.extend(self.commit_jobs(synced, doubts).await);
         }
         mended
     }
@@ -129,19 +172,14 @@ impl Engine {
         Ok(())
     }
 
-    /// Syncs the shards of all jobs together, and commits them. Returns their outcomes in order.
-    async fn finish_jobs(
+    /// Commits the shards of all jobs together. Returns their outcomes in order.
+    async fn commit_jobs(
         &self,
-        written: Vec<WrittenShards<'_>>,
+        all: Vec<SyncedShards<'_>>,
         doubts: &Mutex<Vec<Doubt>>,
     ) -> Vec<Result<Mended, Failure>> {
-        let syncs = written.into_iter().map(|written| async move {
-            let (rebuild, running) = written?;
-            let made = rebuild.commit().await;
-            if made.copies().is_empty() { Err(Mended::No) } else { Ok((made, running)) }
-        });
         let (mut new, mut jobs) = (Vec::new(), Vec::new());
-        for synced in join_all(syncs).await {
+        for synced in all {
             jobs.push(synced.map(|(made, running)| {
                 let (job, copies) = (running.job, made.copies().to_vec());
                 new.push(NewCopies::new(job, made));
@@ -197,4 +235,10 @@ impl Engine {
         let finding = Finding { home: job.home, blob: job.id(), reason: Reason::Read, copies };
         self.file_repair(&[finding]).await.map(|_| ())
     }
+}
+
+async fn sync_shards(written: WrittenShards<'_>) -> SyncedShards<'_> {
+    let (rebuild, running) = written?;
+    let made = rebuild.commit().await;
+    if made.copies().is_empty() { Err(Mended::No) } else { Ok((made, running)) }
 }

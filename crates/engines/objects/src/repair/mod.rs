@@ -67,6 +67,13 @@ const REENCODES_MAX: usize = 256;
 /// Blobs known to be lost that are remembered, so that each is told once.
 const LOST_MAX: usize = 100_000;
 
+impl Engine {
+    /// Whether this machine has repairs that it can do now.
+    pub fn is_repairing(&self) -> bool {
+        self.inner.upkeep.repairing.load(Ordering::Acquire)
+    }
+}
+
 /// Drains the repair tasks.
 pub(crate) struct Repairer {
     engine: Engine,
@@ -83,8 +90,8 @@ pub(crate) struct Repairer {
     asked: bool,
     /// Whether tasks went since the last census.
     changed: bool,
-    /// Large blobs that were looked at: one is made whole in a step.
-    large: VecDeque<Job>,
+    /// Large blobs that were looked at: a step makes one group of them whole.
+    large: Vec<Job>,
     reencodes: VecDeque<Job>,
     /// Whether one was encoded again in this round: there may be more than were remembered.
     reencoded: bool,
@@ -112,7 +119,7 @@ impl Repairer {
             has_news: false,
             asked: false,
             changed: false,
-            large: VecDeque::new(),
+            large: Vec::new(),
             reencodes: VecDeque::new(),
             reencoded: false,
             round_over: false,
@@ -204,9 +211,12 @@ impl Repairer {
         if self.queue.share == Share::NONE {
             return self.engine.settle(&self.doubts).await.map(|()| Progress::Idle(LOOK));
         }
-        if let Some(job) = self.large.pop_front() {
-            let mended = self.engine.mend_alone(&job, &self.doubts).await;
-            self.note(&job, mended).await?;
+        if !self.large.is_empty() {
+            // Taken out first, so that a step that panics does not meet the same jobs again.
+            let mut jobs = std::mem::take(&mut self.large);
+            let mended = self.engine.mend_large(&jobs, &self.doubts).await;
+            self.large = jobs.split_off(mended.len());
+            self.note_all(&jobs, mended).await?;
             return Ok(Progress::More);
         }
         self.listen();
@@ -245,12 +255,8 @@ impl Repairer {
         }
         let (small, large) = self.look(tasks).await?;
         for jobs in small.chunks(SMALL_AT_ONCE) {
-            let mended = self.engine.mend_together(jobs, &self.doubts).await;
-            let mut noted = Ok(());
-            for (job, mended) in jobs.iter().zip(mended) {
-                noted = noted.and(self.note(job, mended).await);
-            }
-            noted?;
+            let mended = self.engine.mend_small(jobs, &self.doubts).await;
+            self.note_all(jobs, mended).await?;
         }
         self.large.extend(large);
         Ok(())
@@ -317,6 +323,19 @@ impl Repairer {
         let urgencies = small.iter().chain(&large).map(|job| job.urgency);
         self.urgency = urgencies.min().unwrap_or(Urgency::Repair);
         Ok((small, large))
+    }
+
+    /// Notes every outcome, and returns the first failure.
+    async fn note_all(
+        &mut self,
+        jobs: &[Job],
+        mended: Vec<Result<Mended, Failure>>,
+    ) -> Result<(), Failure> {
+        let mut noted = Ok(());
+        for (job, mended) in jobs.iter().zip(mended) {
+            noted = noted.and(self.note(job, mended).await);
+        }
+        noted
     }
 
     async fn note(&mut self, job: &Job, mended: Result<Mended, Failure>) -> Result<(), Failure> {

@@ -89,10 +89,8 @@ impl Engine {
         }
         let doubts = &upkeep.move_doubts.0;
         let mended = match &jobs[..] {
-            [job] if job.blob.location.len > SMALL_BYTES => {
-                vec![self.mend_alone(job, doubts).await]
-            }
-            jobs => self.mend_together(jobs, doubts).await,
+            [job] if job.blob.location.len > SMALL_BYTES => self.mend_large(&jobs, doubts).await,
+            jobs => self.mend_small(jobs, doubts).await,
         };
         for (place, mended) in places.into_iter().zip(mended) {
             outcomes[place] = match mended? {

@@ -102,9 +102,9 @@ impl Job {
     }
 
     /// Bytes of memory that mending holds.
-    pub(super) fn memory_bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self, blobs: &BlobStore) -> usize {
         let location = &self.blob.location;
-        BlobStore::rebuild_bytes(location.geometry, location.len, self.plan.make.len())
+        blobs.rebuild_bytes(location.geometry, location.len, self.plan.make.len())
     }
 
     /// The reason that is left once all shards are whole.

@@ -1,7 +1,7 @@
-//! Small blobs are repaired in batches, and data without redundancy escapes the throttle.
+//! Blobs are repaired in batches, large ones in several lanes, and data without redundancy escapes the throttle.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -16,10 +16,12 @@ use crate::repair::{Crew, all_is_whole, blobs};
 use crate::support::*;
 use crate::sweeps::{finish, sweeper};
 
-/// Stores `count` small blobs, and deletes the first `lost` shards of each.
-async fn with_losses(count: u64, lost: usize) -> World {
+const SMALL_BYTES: usize = 60_000;
+
+/// Stores `count` blobs of `len` bytes, and deletes the first `lost` shards of each.
+async fn with_losses(count: u64, len: usize, lost: usize) -> World {
     let world = World::new().await;
-    let put = async |n: u64| world.put(&n.to_string(), &bytes(60_000, n)).await;
+    let put = async |n: u64| world.put(&n.to_string(), &bytes(len, n)).await;
     futures::future::join_all((0..count).map(put)).await;
     for blob in blobs(&world).await {
         for place in &blob.location.copies[..lost] {
@@ -31,8 +33,8 @@ async fn with_losses(count: u64, lost: usize) -> World {
 }
 
 /// The same, with their tasks filed.
-async fn damaged(count: u64, lost: usize) -> World {
-    let world = with_losses(count, lost).await;
+async fn damaged(count: u64, len: usize, lost: usize) -> World {
+    let world = with_losses(count, len, lost).await;
     Crew::of(&world.engine).run("sweep").await;
     world
 }
@@ -55,7 +57,7 @@ impl kv::interpose::Interposer for SlowStore {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sweep_over_a_slow_store_finds_and_files_many_blobs_with_each_read() {
     const BLOBS: u64 = 240;
-    let (world, clock) = (with_losses(BLOBS, 1).await, Arc::new(SimClock::default()));
+    let (world, clock) = (with_losses(BLOBS, SMALL_BYTES, 1).await, Arc::new(SimClock::default()));
     let slow = Arc::new(SlowStore { clock: clock.clone(), reads: AtomicU64::new(0) });
     let kv = kv::interpose::Interposed::new(world.kv.clone(), slow.clone());
     let engine = world.engine_with(|config| (config.kv, config.runtime.clock) = (kv, clock)).await;
@@ -96,7 +98,7 @@ impl kv::interpose::Interposer for Rival {
 async fn small_blobs_share_commits_and_a_conflict_repeats_only_its_blob() {
     // Two full batches.
     const BLOBS: u64 = 36;
-    let world = damaged(BLOBS, 1).await;
+    let world = damaged(BLOBS, SMALL_BYTES, 1).await;
     let rival = Arc::new(Rival { engine: world.engine.clone(), batches: AtomicU64::new(0) });
     let kv = kv::interpose::Interposed::new(world.kv.clone(), rival.clone());
     let engine = world.engine_with(|config| config.kv = kv).await;
@@ -109,14 +111,60 @@ async fn small_blobs_share_commits_and_a_conflict_repeats_only_its_blob() {
     assert_eq!(shards, BLOBS * DRIVES, "the copy of the conflict was removed");
 }
 
-/// Each read takes a millisecond.
+/// Counts the shards that are begun before the first read. A job begins its shard when it starts.
+#[derive(Default)]
+struct FirstWave {
+    created: AtomicU64,
+    at_first_read: OnceLock<u64>,
+}
+
+#[async_trait::async_trait]
+impl net::interpose::Interposer for FirstWave {
+    async fn before(&self, call: Call, _: DriveId) {
+        if call == Call::Create {
+            self.created.fetch_add(1, Ordering::SeqCst);
+        } else if call == Call::Read {
+            // Lets every other running job reach its first read.
+            tokio::task::yield_now().await;
+            self.at_first_read.get_or_init(|| self.created.load(Ordering::SeqCst));
+        }
+    }
+}
+
+#[tokio::test]
+async fn large_blobs_fill_the_lanes_within_the_budget_and_share_a_commit() {
+    const BLOBS: u64 = 4;
+    // A job holds over 1.5 MiB, and all jobs together get a quarter of the budget.
+    for (budget_mib, at_once) in [(256, 3), (12, 1)] {
+        let world = damaged(BLOBS, (1 << 20) + 1, 1).await;
+        let wave = Arc::new(FirstWave::default());
+        let rival = Arc::new(Rival { engine: world.engine.clone(), batches: AtomicU64::new(0) });
+        let clock = Arc::new(SimClock::default());
+        let engine = world.engine_with(|config| {
+            config.carrier = net::interpose::Interposed::new(world.carrier.clone(), wave.clone());
+            config.kv = kv::interpose::Interposed::new(world.kv.clone(), rival.clone());
+            config.throttle = Arc::new(Throttle::new(clock.clone(), 0.2).with_lanes(3));
+            config.runtime.clock = clock;
+            config.memory_budget_bytes = budget_mib << 20;
+        });
+        let engine = engine.await;
+        Crew::of(&engine).run("repair").await;
+        assert_eq!(wave.at_first_read.get(), Some(&at_once), "{budget_mib} MiB");
+        assert_eq!(engine.metrics_snapshot().repaired_blobs, BLOBS);
+        let batches = rival.batches.load(Ordering::SeqCst);
+        assert_eq!(batches, 3, "one, the same without the rival's blob, and that blob alone");
+        all_is_whole(&world).await;
+    }
+}
+
+/// Each read takes 10 ms.
 struct SlowReads(Arc<SimClock>);
 
 #[async_trait::async_trait]
 impl net::interpose::Interposer for SlowReads {
     async fn before(&self, call: Call, _: DriveId) {
         if call == Call::Read {
-            self.0.advance(Duration::from_millis(1));
+            self.0.advance(Duration::from_millis(10));
         }
     }
 }
@@ -124,14 +172,15 @@ impl net::interpose::Interposer for SlowReads {
 #[tokio::test(flavor = "multi_thread")]
 async fn under_load_only_a_repair_with_redundancy_left_must_rest() {
     for (lost, rests) in [(1, true), (2, false)] {
-        let (world, clock) = (damaged(1, lost).await, Arc::new(SimClock::default()));
+        let (world, clock) = (damaged(1, SMALL_BYTES, lost).await, Arc::new(SimClock::default()));
         let throttle = Arc::new(Throttle::new(clock.clone(), 0.2));
-        let slow = Arc::new(SlowReads(clock));
+        let slow = Arc::new(SlowReads(clock.clone()));
         let engine = world.engine_with(|config| {
             config.carrier = net::interpose::Interposed::new(world.carrier.clone(), slow);
             config.throttle = throttle.clone();
         });
         let (engine, _client) = (engine.await, throttle.foreground());
+        clock.advance(Duration::from_secs(1));
         let mut repair =
             engine.workers().into_iter().find(|it| it.name() == "repair").expect("one");
         while engine.metrics_snapshot().repaired_blobs == 0 {
