@@ -10,7 +10,7 @@ use object_records::version::Version;
 use object_records::{Home, Place, Record as _, object};
 use types::{BucketId, BucketName};
 
-use super::fork::{BATCHES_PER_STEP, OBJECTS_PER_BATCH};
+use super::fork::OBJECTS_PER_SMALL_BATCH;
 use crate::engine::Engine;
 use crate::error::{DeleteBucketError, Failure, SnapshotError};
 use crate::metadata::bucket_settings::BucketState;
@@ -19,6 +19,8 @@ use crate::metadata::versions::StoredVersion;
 use crate::model::ListedObject;
 use crate::ops::list::Listable as _;
 use crate::sealing::SealError;
+
+const BATCHES_PER_STEP: usize = 32;
 
 impl Engine {
     /// Ends a fork that is being filled as failed. Leaves any other bucket unchanged.
@@ -120,12 +122,12 @@ impl Engine {
         let page = self
             .inner
             .kv
-            .scan(&rest, OBJECTS_PER_BATCH * BATCHES_PER_STEP, Direction::Forward)
+            .scan(&rest, OBJECTS_PER_SMALL_BATCH * BATCHES_PER_STEP, Direction::Forward)
             .await?;
         let last = page.entries.last().filter(|_| page.more).map(key_of).transpose()?;
         let batches: Vec<_> = page
             .entries
-            .chunks(OBJECTS_PER_BATCH)
+            .chunks(OBJECTS_PER_SMALL_BATCH)
             .map(|some| self.remove_copies(&fork, some))
             .collect();
         let done = future::try_join_all(batches).await?;

@@ -6,13 +6,14 @@
 use std::time::Duration;
 
 use bucket_rules::ChangeKind;
-use futures::{StreamExt as _, future, stream};
-use kv::{Batch, Guard};
+use bytes::Bytes;
+use futures::{StreamExt as _, TryStreamExt as _, future, stream};
+use kv::{Batch, Guard, KvError};
 use object_records::bucket::{self, Bucket};
 use object_records::object::{Body, Object};
-use object_records::seal::Seal;
 use object_records::setting::{self, BucketSetting};
 use object_records::snapshot::{self, SnapshotList, SnapshotWork};
+use object_records::version::Version;
 use object_records::{Home, Place, Record as _};
 use tenancy::action::{CreateBucket, ReadAllVersions};
 use tenancy::metering::Growth;
@@ -24,14 +25,22 @@ use crate::error::{CreateBucketError, Failure, GetError, SNAPSHOTS_MAX, Snapshot
 use crate::metadata::bucket_settings::BucketState;
 use crate::metadata::commit::Committer;
 use crate::metadata::ledger::Ledger;
-use crate::metadata::versions::{Displaced, StoredObject};
+use crate::metadata::versions::{Displaced, StoredObject, StoredVersion};
 use crate::model::{BucketInfo, ListRequest, ListedObject};
 use crate::ops::create_bucket::BucketSetup;
 use crate::ops::get::inline_bytes;
 
 /// Each object takes four guards and two writes, and may have two counters of its class.
-pub(super) const OBJECTS_PER_BATCH: usize = (limits::SMALL_BATCH_MAX_OPS - 8) / 8;
-pub(super) const BATCHES_PER_STEP: usize = 32;
+const OPS_PER_OBJECT: usize = 8;
+/// Objects in a batch that every store takes.
+pub(super) const OBJECTS_PER_SMALL_BATCH: usize =
+    (limits::SMALL_BATCH_MAX_OPS - 8) / OPS_PER_OBJECT;
+/// Objects in a batch for all other stores. More would save little, and delay the commits of clients.
+const OBJECTS_PER_BATCH: usize = 125;
+const _: () = assert!(OBJECTS_PER_BATCH * OPS_PER_OBJECT + 8 <= limits::KV_BATCH_MAX_OPS);
+const BATCHES_AT_ONCE: usize = 8;
+/// Objects of one batch that are looked up singly at a time.
+const LOOK_UPS_AT_ONCE: usize = 16;
 /// A request measures this many pages of a snapshot. The quota stops a larger fork while it is filled.
 const MEASURED_PAGES_MAX: usize = 100;
 const QUOTA_RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -40,10 +49,20 @@ const QUOTA_RETRY_PAUSE: Duration = Duration::from_secs(1);
 struct ForkFill<'a> {
     engine: &'a Engine,
     source: Home,
-    snapshot: String,
+    snapshot: u64,
     fork: BucketRef,
     state: BucketState,
     obeys_quotas: bool,
+}
+
+/// An object as the snapshot sees it.
+struct SourceObject<'k> {
+    key: &'k str,
+    object: Object,
+    revision: Revision,
+    is_head: bool,
+    /// Its stored body, if that is inline.
+    bytes: Bytes,
 }
 
 impl Engine {
@@ -150,16 +169,17 @@ impl Engine {
         (source, snapshot): (BucketId, u64),
         gate: &Gate,
     ) -> Result<Option<(usize, Option<String>)>, Failure> {
-        let (home, source, snapshot) =
-            (Home::of(work.bucket), Home::of(source), snapshot.to_string());
+        let home = Home::of(work.bucket);
+        let source = Home::of(source);
         let state = self.read_bucket_even_if_filling(home).await?;
         // A later failure rewrites the bucket's record, which each copy guards.
         if !state.flags.is_filling || self.fork_failure(work.bucket).await?.is_some() {
             return Ok(None);
         }
-        let (after, max) = (work.after.clone(), OBJECTS_PER_BATCH * BATCHES_PER_STEP);
-        let request = ListRequest { after, max, ..ListRequest::default() };
-        let page = self.snapshot_page(source, &snapshot, &request).await?;
+        let after = work.after.clone();
+        let request =
+            ListRequest { after, max: limits::LIST_PAGE_MAX_KEYS, ..ListRequest::default() };
+        let page = self.snapshot_page(source, &snapshot.to_string(), &request).await?;
         let fork = self.read_bucket_ref(Place { home, key: "" }).await?;
         if let Some(author) = &work.author {
             let name = self.read_bucket_ref(Place { home: source, key: "" }).await?.name;
@@ -226,10 +246,24 @@ impl Engine {
 impl ForkFill<'_> {
     /// `false` after a conflict.
     async fn copy_page(&self, objects: &[ListedObject]) -> Result<bool, Failure> {
-        let batches: Vec<_> =
-            objects.chunks(OBJECTS_PER_BATCH).map(|some| self.copy(some)).collect();
+        // The store's refusal decides, because the metadata may move to another kind of store while the server runs.
+        match self.copy_in_batches(objects, OBJECTS_PER_BATCH).await {
+            Err(Failure::Kv(KvError::TooLarge(_))) => {
+                self.copy_in_batches(objects, OBJECTS_PER_SMALL_BATCH).await
+            }
+            copied => copied,
+        }
+    }
+
+    async fn copy_in_batches(
+        &self,
+        objects: &[ListedObject],
+        per_batch: usize,
+    ) -> Result<bool, Failure> {
+        let batches: Vec<_> = objects.chunks(per_batch).map(|some| self.copy(some)).collect();
         // An error drops no other batch, which would keep its part of the quota.
-        let outcomes: Vec<_> = stream::iter(batches).buffer_unordered(8).collect().await;
+        let outcomes: Vec<_> =
+            stream::iter(batches).buffer_unordered(BATCHES_AT_ONCE).collect().await;
         let done = outcomes.into_iter().collect::<Result<Vec<bool>, Failure>>()?;
         Ok(!done.contains(&false))
     }
@@ -241,23 +275,20 @@ impl ForkFill<'_> {
             objects.iter().map(|it| Place { home, key: &it.key }.current_key()).collect();
         let found = engine.inner.kv.multi_get(&keys).await?;
         let missing = objects.iter().zip(found).filter(|(_, found)| found.is_none());
-        let reads: Vec<_> = missing.map(|(object, _)| self.read(&object.key)).collect();
-        if reads.is_empty() {
+        let missing: Vec<&str> = missing.map(|(object, _)| object.key.as_str()).collect();
+        if missing.is_empty() {
             return Ok(true);
         }
+        let mut sources = self.read_all(&missing).await?;
+        let rewraps: Vec<_> = sources.iter_mut().map(|it| self.rewrap(&mut it.object)).collect();
+        future::try_join_all(rewraps).await?;
         let (mut ledger, displaced) = (Ledger::new(engine.now()), Displaced::nothing(self.state));
-        for (key, stored, seal) in future::try_join_all(reads).await? {
+        for SourceObject { key, object, revision, is_head, bytes } in sources {
             // The source's reference must still be there, as for any copy.
-            let source =
-                Place { home: self.source, key }.object_key(&stored.object, stored.is_head);
-            ledger.guard(Guard::Revision(source, stored.revision));
-            let bytes = match stored.object.body {
-                Body::Inline => inline_bytes(&stored.object, stored.beside)?,
-                _ => bytes::Bytes::new(),
-            };
+            ledger
+                .guard(Guard::Revision(self.in_source(key).object_key(&object, is_head), revision));
             let (version, lock) = (engine.new_version(), Default::default());
-            let mut object =
-                Object { version, lock, seal, restore: None, acl: None, ..stored.object };
+            let mut object = Object { version, lock, restore: None, acl: None, ..object };
             ledger.push(Place { home, key }, &displaced, &mut object, &bytes, ChangeKind::Copy)?;
         }
         let verdict = match self.obeys_quotas {
@@ -267,22 +298,67 @@ impl ForkFill<'_> {
         Ok(verdict.is_committed())
     }
 
-    /// An object of the snapshot, and its seal under the fork's keys.
-    async fn read<'k>(
-        &self,
-        key: &'k str,
-    ) -> Result<(&'k str, StoredObject, Option<Seal>), Failure> {
-        let place = Place { home: self.source, key };
-        let stored = self.engine.find_in_snapshot(place, &self.snapshot).await.map_err(
-            |error| match error {
+    /// The snapshot's objects of these keys, in no order. Those that are still current take two reads together.
+    async fn read_all<'k>(&self, keys: &[&'k str]) -> Result<Vec<SourceObject<'k>>, Failure> {
+        let kv = &self.engine.inner.kv;
+        let records: Vec<_> = keys.iter().map(|key| self.in_source(key).current_key()).collect();
+        let mut sources = Vec::with_capacity(keys.len());
+        let mut bodiless = Vec::new();
+        let mut changed = Vec::new();
+        for (&key, found) in keys.iter().zip(kv.multi_get(&records).await?) {
+            match StoredVersion::from_look_up(found, true)? {
+                Some(StoredVersion { version: Version::Object(object), revision, is_head })
+                    if object.snapshot.since < self.snapshot =>
+                {
+                    let list =
+                        if object.has_inline_record() { &mut bodiless } else { &mut sources };
+                    list.push(SourceObject { key, object, revision, is_head, bytes: Bytes::new() });
+                }
+                _ => changed.push(self.read_one(key)),
+            }
+        }
+        let bodies: Vec<_> =
+            bodiless.iter().map(|it| self.in_source(it.key).body_key(&it.object)).collect();
+        let bodies = if bodies.is_empty() { Vec::new() } else { kv.multi_get(&bodies).await? };
+        for (source, body) in bodiless.into_iter().zip(bodies) {
+            // A body changes only with its record, which the batch guards. One that does not fit may have moved between the
+            // two reads, so only a read at one revision may call it damaged.
+            match inline_bytes(&source.object, body) {
+                Ok(bytes) => sources.push(SourceObject { bytes, ..source }),
+                Err(_) => changed.push(self.read_one(source.key)),
+            }
+        }
+        let changed: Vec<_> =
+            stream::iter(changed).buffered(LOOK_UPS_AT_ONCE).try_collect().await?;
+        sources.extend(changed);
+        Ok(sources)
+    }
+
+    /// An object of the snapshot, wherever its record is now.
+    async fn read_one<'k>(&self, key: &'k str) -> Result<SourceObject<'k>, Failure> {
+        let found =
+            self.engine.find_in_snapshot(self.in_source(key), &self.snapshot.to_string()).await;
+        let StoredObject { object, revision, is_head, beside, .. } =
+            found.map_err(|error| match error {
                 GetError::Failure(failure) => failure,
                 _ => Failure::Damaged("former head"),
-            },
-        )?;
-        let seal = match &stored.object.seal {
-            Some(seal) => Some(self.engine.rewrap(self.source.bucket(), seal, &self.fork).await?),
-            None => None,
+            })?;
+        let bytes = match object.body {
+            Body::Inline => inline_bytes(&object, beside)?,
+            _ => Bytes::new(),
         };
-        Ok((key, stored, seal))
+        Ok(SourceObject { key, object, revision, is_head, bytes })
+    }
+
+    /// Puts the seal of `object` under the fork's keys.
+    async fn rewrap(&self, object: &mut Object) -> Result<(), Failure> {
+        if let Some(seal) = &mut object.seal {
+            *seal = self.engine.rewrap(self.source.bucket(), seal, &self.fork).await?;
+        }
+        Ok(())
+    }
+
+    fn in_source<'k>(&self, key: &'k str) -> Place<'k> {
+        Place { home: self.source, key }
     }
 }

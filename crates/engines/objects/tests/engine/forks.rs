@@ -6,12 +6,14 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
+use kv::{Batch, BatchTooLarge, Kv, KvError, Outcome};
 use object_records::snapshot;
 use objects::*;
 use serde_json::json;
 use tenancy::metering::{Growth, GrowthLimit, QuotaExceeded, QuotaLimit};
 use tenancy::{RequestContext, Requester};
-use types::{AccountId, BucketId, BucketName, UnixMillis};
+use types::limits::{KV_BATCH_MAX_OPS, SMALL_BATCH_MAX_OPS};
+use types::{AccountId, BatchId, BucketId, BucketName, UnixMillis};
 
 use crate::repair::Crew;
 use crate::support::*;
@@ -19,7 +21,7 @@ use crate::tiers::class;
 use crate::usage::first;
 
 /// More than one step copies.
-const MANY: usize = 500;
+const MANY: usize = 1010;
 
 /// The bytes that the tenant may still add.
 struct Room(AtomicU64);
@@ -146,6 +148,55 @@ async fn half_a_fork_stays_closed_until_it_is_deleted() {
         .await
         .expect("no fork holds it");
     assert_eq!(world.get("0").await, Some(bytes(100_000, 1)));
+    world.check().await;
+}
+
+/// A store with a limit of its own on batches, which counts its calls.
+struct LimitedStore {
+    max_ops: usize,
+    calls: AtomicU64,
+}
+
+#[async_trait::async_trait]
+impl kv::interpose::Interposer for LimitedStore {
+    async fn before(&self, _: kv::interpose::Call<'_>) -> Result<(), KvError> {
+        self.calls.fetch_add(1, SeqCst);
+        Ok(())
+    }
+
+    async fn commit(&self, inner: &dyn Kv, id: BatchId, batch: Batch) -> Result<Outcome, KvError> {
+        self.calls.fetch_add(1, SeqCst);
+        let ops = batch.guards.len() + batch.writes.len();
+        if ops > self.max_ops {
+            return Err(BatchTooLarge::Operations(ops).into());
+        }
+        inner.commit(id, batch).await
+    }
+}
+
+#[tokio::test]
+async fn a_fork_reads_and_commits_in_batches_that_its_store_takes() {
+    let world = &with_snapshot(249).await;
+    world.put("1", b"newer").await;
+    world.delete("2").await;
+    for (name, max_ops, calls_max) in
+        [("large", KV_BATCH_MAX_OPS, 50), ("small", SMALL_BATCH_MAX_OPS, 150)]
+    {
+        let store = Arc::new(LimitedStore { max_ops, calls: AtomicU64::new(0) });
+        let kv = kv::interpose::Interposed::new(world.kv.clone(), store.clone());
+        let engine = world.engine_with(|config| config.kv = kv).await;
+        let fork = begin(world, name).await.expect("accepted");
+        store.calls.store(0, SeqCst);
+        let time = Duration::from_secs(600);
+        assert!(engine.finish_snapshot_work(fork, &world.gate, time).await.expect("filled"));
+        let calls = store.calls.load(SeqCst);
+        assert!(calls <= calls_max, "{calls} calls with {name} batches");
+        assert_eq!(list(world, name).await.expect("open"), 250);
+        assert_eq!(world.get_in(name, "0").await, Some(bytes(100_000, 1)));
+        for key in ["1", "2", "3"] {
+            assert_eq!(world.get_in(name, key).await, Some(b"x".to_vec()), "{key}");
+        }
+    }
     world.check().await;
 }
 
