@@ -4,8 +4,10 @@
 pub(crate) use commands::process::{private_files, single_thread};
 use host::limits::MachineLimits;
 use host::memory::MemoryBudget;
+use host::places::Mode;
 use runtime::disk::RealDisk;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use shards::StoreOptions;
 
 /// Connections at once when descriptors are plenty.
 const CONNECTIONS_MAX: usize = 2048;
@@ -67,6 +69,14 @@ pub(crate) fn report_memory(budget: &MemoryBudget) {
 /// drives' and the metadata's. A small memory budget lowers the number.
 pub(crate) fn connections_max(memory: &MemoryBudget) -> usize {
     share(getrlimit(Resource::Nofile).current).min(memory.connections())
+}
+
+/// Gives the drives the read threads and the open files that suit this machine.
+pub(crate) fn fit_stores(options: StoreOptions, mode: &Mode) -> StoreOptions {
+    let Mode::Serve { data, .. } = mode else { return options };
+    let descriptors = getrlimit(Resource::Nofile).current.unwrap_or(DESCRIPTORS_ENOUGH);
+    let descriptors = usize::try_from(descriptors).unwrap_or(usize::MAX);
+    options.for_machine(MachineLimits::read(&RealDisk).cores, data.len(), descriptors)
 }
 
 fn share(descriptors: Option<u64>) -> usize {

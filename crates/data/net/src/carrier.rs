@@ -12,8 +12,8 @@ use types::{DriveId, RefillId};
 /// never trusted with the bytes.
 #[async_trait::async_trait]
 pub trait ShardTransport: Send + Sync + 'static {
-    /// Begins a shard on `drive`. Refused when the drive is away, suspect or full: at once, but a shard of one frame for another
-    /// node only at its commit.
+    /// Begins a shard on `drive`. Refused at once when the drive is away, suspect or full. Another node's refusal of a small
+    /// shard comes from the first write, or from the commit if that write held all frames.
     async fn create(
         &self,
         drive: DriveId,
@@ -55,6 +55,12 @@ pub trait ShardTransport: Send + Sync + 'static {
         drive: DriveId,
         ids: Vec<ShardId>,
     ) -> Result<Vec<Presence>, ShardError>;
+
+    /// The same, judged by indexes and directory listings, which takes far fewer seeks. A large shard whose file is damaged
+    /// may pass for whole.
+    async fn listed(&self, drive: DriveId, ids: Vec<ShardId>) -> Result<Vec<Presence>, ShardError> {
+        self.presence(drive, ids).await
+    }
 
     /// Verifies every frame of the copies on `drive` behind `after`, as many as `budget` lets: read from the disk
     /// where they are, and nothing of them carried over.

@@ -83,9 +83,10 @@ async fn listing(carrier: &dyn ShardTransport, drive: DriveId, headers: &[ShardH
 
 /// What the drive has is seen whole, in slices and by asking for it, and compaction changes nothing of that.
 async fn upkeep(carrier: &dyn ShardTransport, drive: DriveId, headers: &[ShardHeader]) {
-    let ids = headers.iter().map(|header| header.id).chain([header(51, 9).id]).collect();
+    let ids: Vec<_> = headers.iter().map(|header| header.id).chain([header(51, 9).id]).collect();
     let mut expected = vec![Presence::Whole; headers.len()];
     expected.push(Presence::Absent);
+    assert_eq!(carrier.listed(drive, ids.clone()).await.as_ref(), Ok(&expected));
     assert_eq!(carrier.presence(drive, ids).await, Ok(expected));
     assert!(carrier.compact(drive, 1 << 20).await.is_ok());
     let (mut seen, mut after) = (Vec::new(), None);

@@ -97,6 +97,10 @@ impl ShardTransport for Interposed {
         self.pass(Call::Presence, drive, self.inner.presence(drive, ids)).await
     }
 
+    async fn listed(&self, drive: DriveId, ids: Vec<ShardId>) -> Answer<Vec<Presence>> {
+        self.pass(Call::Presence, drive, self.inner.listed(drive, ids)).await
+    }
+
     async fn scrub(
         &self,
         drive: DriveId,

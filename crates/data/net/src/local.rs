@@ -98,6 +98,10 @@ impl ShardTransport for LocalTransport {
         self.store(drive)?.presence(ids).await
     }
 
+    async fn listed(&self, drive: DriveId, ids: Vec<ShardId>) -> Result<Vec<Presence>, ShardError> {
+        self.store(drive)?.listed(ids).await
+    }
+
     async fn scrub(
         &self,
         drive: DriveId,

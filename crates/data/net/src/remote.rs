@@ -2,24 +2,27 @@
 //!
 //! Every call has a deadline; a node that does not keep it counts as a drive that is away. Nothing is repeated here:
 //! the engine knows better which drive to ask next. Shards of one frame and deletions travel in bundles (`bundle.rs`).
+//!
+//! A small shard is sent without waiting for its creation, so it becomes durable in one round trip. A shard with a file of
+//! its own waits: its writer keeps too few bytes to send them to another drive after a late refusal.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use runtime::Clock;
 use shards::{
     Compacted, DriveStatus, Frame, Presence, ScrubBudget, ScrubSlice, ShardError, ShardHeader,
     ShardId,
 };
-use types::limits::FRAME_BYTES;
+use types::limits::{FRAME_BYTES, SHARD_FILE_MIN_BYTES};
 use types::{DriveId, RefillId};
 
 use crate::bundle::Bundler;
-use crate::limits::{Deadlines, MESSAGE_FRAMES, PAGE_MAX};
+use crate::limits::{BULK_MIN_BYTES, Deadlines, MESSAGE_FRAMES, PAGE_MAX};
 use crate::link::{Call, Link, LinkError, Message, within};
+use crate::pieces::Pieces;
 use crate::wire::{
-    self, Answer, Ask, Failure, Feed, List, Malformed, Operation, Read, Request, Scrub,
+    self, Answer, Ask, Failure, Feed, Ids, List, Malformed, Operation, Read, Request, Scrub,
 };
 use crate::{ShardTransport, ShardWriter};
 
@@ -41,12 +44,15 @@ impl RemoteTransport {
         Self { link, clock, deadlines, reads, changes }
     }
 
+    /// Begins a call that will move `payload_bytes` of frames.
     async fn begin(
         &self,
         drive: DriveId,
         operation: Operation,
+        payload_bytes: u64,
     ) -> Result<Box<dyn Call>, LinkError> {
-        let mut call = self.link.open().await?;
+        let is_bulk = payload_bytes >= BULK_MIN_BYTES as u64;
+        let mut call = if is_bulk { self.link.open_bulk() } else { self.link.open() }.await?;
         call.send(wire::pack(&Request::new(drive, operation))).await?;
         Ok(call)
     }
@@ -59,7 +65,7 @@ impl RemoteTransport {
         operation: Operation,
     ) -> Result<Answer, Failure> {
         let exchange = || async {
-            let mut call = self.begin(drive, operation.clone()).await?;
+            let mut call = self.begin(drive, operation.clone(), 0).await?;
             call.finish();
             Ok(answer(&mut *call).await?.0)
         };
@@ -81,7 +87,7 @@ impl RemoteTransport {
                 _ => Err(UNEXPECTED.into()),
             };
         }
-        let mut call = self.begin(drive, read).await?;
+        let mut call = self.begin(drive, read, u64::from(count) * FRAME_BYTES as u64).await?;
         call.finish();
         let mut frames = Vec::new();
         loop {
@@ -97,10 +103,21 @@ impl RemoteTransport {
         &self,
         drive: DriveId,
         header: ShardHeader,
-    ) -> Result<Box<dyn Call>, Failure> {
-        let mut call = self.begin(drive, Operation::Create(header.into())).await?;
-        done(&mut *call).await?;
-        Ok(call)
+    ) -> Result<RemoteWriter, Failure> {
+        let call = self.begin(drive, Operation::Create(header.into()), header.payload_len).await?;
+        let mut writer = RemoteWriter {
+            drive,
+            id: header.id,
+            call,
+            is_created: false,
+            unsent_frames: header.frames(),
+            clock: self.clock.clone(),
+            deadlines: self.deadlines,
+        };
+        if header.payload_len >= SHARD_FILE_MIN_BYTES {
+            writer.created().await?;
+        }
+        Ok(writer)
     }
 
     async fn figures(&self, drive: DriveId, ask: Ask) -> DriveStatus {
@@ -109,6 +126,32 @@ impl RemoteTransport {
             Ok(Answer::Status(status)) => status.try_into().unwrap_or(DriveStatus::AWAY),
             Ok(_) | Err(_) => DriveStatus::AWAY,
         }
+    }
+
+    /// Asks for `ids` a page at a time; `question` makes the message of a page.
+    async fn presences(
+        &self,
+        drive: DriveId,
+        ids: &[ShardId],
+        question: fn(Vec<ShardId>) -> Ids,
+    ) -> Result<Vec<Presence>, ShardError> {
+        let mut presences = Vec::with_capacity(ids.len());
+        for ids in ids.chunks(PAGE_MAX) {
+            let asked = Operation::Presence(question(ids.to_vec()));
+            let asked = self.ask(drive, self.deadlines.ask, asked);
+            let seen = match asked.await.map_err(heard(drive))? {
+                Answer::Presence(seen) => Vec::try_from(seen),
+                _ => Err(UNEXPECTED),
+            };
+            let seen =
+                seen.and_then(
+                    |seen: Vec<Presence>| {
+                        if seen.len() == ids.len() { Ok(seen) } else { Err(UNEXPECTED) }
+                    },
+                );
+            presences.extend(seen.map_err(|error| Failure::from(error).of(drive))?);
+        }
+        Ok(presences)
     }
 
     async fn page(
@@ -165,8 +208,8 @@ async fn ask_bundled(
 /// An answer to something else.
 const UNEXPECTED: Malformed = Malformed("an answer to something else");
 
-async fn answer(call: &mut dyn Call) -> Result<(Answer, Bytes), Failure> {
-    let message = call.receive().await?;
+async fn answer(call: &mut dyn Call) -> Result<(Answer, Pieces), Failure> {
+    let message = call.receive_pieces().await?;
     // The other side gave up without a word.
     let message = message.ok_or_else(|| LinkError::Cut("no answer".to_owned()))?;
     wire::unpack_reply(message)
@@ -203,9 +246,7 @@ impl ShardTransport for RemoteTransport {
         }
         let begun =
             twice_within(&*self.clock, self.deadlines.ask, || self.begin_shard(drive, header));
-        let call = begun.await.map_err(heard(drive))?;
-        let (clock, deadlines) = (self.clock.clone(), self.deadlines);
-        Ok(Box::new(RemoteWriter { drive, id: header.id, call, clock, deadlines }))
+        Ok(Box::new(begun.await.map_err(heard(drive))?))
     }
 
     async fn read(
@@ -261,23 +302,11 @@ impl ShardTransport for RemoteTransport {
         drive: DriveId,
         ids: Vec<ShardId>,
     ) -> Result<Vec<Presence>, ShardError> {
-        let mut presences = Vec::with_capacity(ids.len());
-        for ids in ids.chunks(PAGE_MAX) {
-            let asked = Operation::Presence(ids.to_vec().into());
-            let asked = self.ask(drive, self.deadlines.ask, asked);
-            let seen = match asked.await.map_err(heard(drive))? {
-                Answer::Presence(seen) => Vec::try_from(seen),
-                _ => Err(UNEXPECTED),
-            };
-            let seen =
-                seen.and_then(
-                    |seen: Vec<Presence>| {
-                        if seen.len() == ids.len() { Ok(seen) } else { Err(UNEXPECTED) }
-                    },
-                );
-            presences.extend(seen.map_err(|error| Failure::from(error).of(drive))?);
-        }
-        Ok(presences)
+        self.presences(drive, &ids, Ids::from).await
+    }
+
+    async fn listed(&self, drive: DriveId, ids: Vec<ShardId>) -> Result<Vec<Presence>, ShardError> {
+        self.presences(drive, &ids, |ids| Ids { names_suffice: true, ..ids.into() }).await
     }
 
     async fn scrub(
@@ -360,17 +389,36 @@ struct RemoteWriter {
     drive: DriveId,
     id: ShardId,
     call: Box<dyn Call>,
+    /// Set when the node has acknowledged the creation.
+    is_created: bool,
+    unsent_frames: u64,
     clock: Arc<dyn Clock>,
     deadlines: Deadlines,
 }
 
 impl RemoteWriter {
+    /// Waits for the node's first answer, unless that has come.
+    async fn created(&mut self) -> Result<(), Failure> {
+        if !self.is_created {
+            within(&*self.clock, self.deadlines.ask, done(&mut *self.call)).await?;
+            self.is_created = true;
+        }
+        Ok(())
+    }
+
+    /// Waits for the node's last answer.
+    async fn outcome(&mut self) -> Result<(), Failure> {
+        self.created().await?;
+        done(&mut *self.call).await
+    }
+
     /// A refused message means that the other side has ended the call; most often it has said why.
     async fn why(&mut self, error: LinkError) -> Failure {
         if error == LinkError::Silent {
             return error.into();
         }
-        let said = within(&*self.clock, self.deadlines.ask, done(&mut *self.call)).await;
+        let clock = self.clock.clone();
+        let said = within(&*clock, self.deadlines.ask, self.outcome()).await;
         said.err().filter(|said| !matches!(said, Failure::Link(_))).unwrap_or(error.into())
     }
 }
@@ -381,6 +429,7 @@ impl ShardWriter for RemoteWriter {
         if frames.iter().any(|frame| frame.payload.len() > FRAME_BYTES) {
             return Err(ShardError::Misuse(self.id));
         }
+        self.unsent_frames = self.unsent_frames.saturating_sub(frames.len() as u64);
         let mut frames = frames.into_iter();
         while frames.len() > 0 {
             let message = wire::feed(frames.by_ref().take(MESSAGE_FRAMES).collect());
@@ -388,6 +437,10 @@ impl ShardWriter for RemoteWriter {
             if let Err(error) = within(&*self.clock, self.deadlines.transfer, sent).await {
                 return Err(heard(self.drive)(self.why(error).await));
             }
+        }
+        // A caller keeps only its first frames for another drive, so it must learn of a refusal before it writes more.
+        if self.unsent_frames > 0 {
+            self.created().await.map_err(heard(self.drive))?;
         }
         Ok(())
     }
@@ -400,7 +453,7 @@ impl ShardWriter for RemoteWriter {
                 return Err(self.why(error).await);
             }
             self.call.finish();
-            done(&mut *self.call).await
+            self.outcome().await
         };
         within(&*clock, limit, exchange).await.map_err(heard(self.drive))
     }

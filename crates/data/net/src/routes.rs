@@ -101,6 +101,10 @@ impl ShardTransport for Routes {
         self.to(drive)?.presence(drive, ids).await
     }
 
+    async fn listed(&self, drive: DriveId, ids: Vec<ShardId>) -> Result<Vec<Presence>, ShardError> {
+        self.to(drive)?.listed(drive, ids).await
+    }
+
     async fn scrub(
         &self,
         drive: DriveId,

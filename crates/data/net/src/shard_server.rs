@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use futures::StreamExt as _;
+use bytes::{Buf as _, Bytes};
+use futures::{StreamExt as _, TryFutureExt as _};
 use runtime::Clock;
 use shards::ShardHeader;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -110,6 +110,9 @@ impl ShardServer {
                 let limit = usize::try_from(list.limit).unwrap_or(PAGE_MAX).min(PAGE_MAX);
                 Answer::Headers(carrier.list(drive, after, limit).await?.into())
             }
+            Operation::Presence(ids) if ids.names_suffice => {
+                Answer::Presence(carrier.listed(drive, ids.try_into()?).await?.into())
+            }
             Operation::Presence(ids) => {
                 Answer::Presence(carrier.presence(drive, ids.try_into()?).await?.into())
             }
@@ -145,11 +148,13 @@ impl ShardServer {
         self.say(call, wire::pack(&Reply { answer: Some(Answer::Done(Empty {})) })).await?;
         // As long as it takes: behind the peer is a client that may be slow, and whether the peer lives is for the
         // connection to say.
-        while let Some(message) = call.receive().await? {
+        while let Some(message) = call.receive_pieces().await? {
             let (Feed { frames, commit }, payloads) = wire::unpack(message)?;
             if let Some(heads) = frames {
-                let _room = self.room(payloads.len()).await;
-                writer.write(wire::join(heads, payloads)?).await?;
+                let _room = self.room(payloads.remaining()).await;
+                let written = writer.write(wire::join(heads, payloads)?).err_into::<Failure>();
+                // The peer's unsent frames hold its memory until this call ends, even after it has dropped the call.
+                within(&*self.clock, self.limits.stalled, written).await?;
             }
             if commit {
                 writer.commit().await?;

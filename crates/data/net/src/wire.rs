@@ -13,10 +13,11 @@ use types::DriveId;
 use types::limits::FRAME_BYTES;
 
 use crate::link::{LinkError, Message};
+use crate::pieces::Pieces;
 
 pub(crate) use convert::named;
 pub(crate) use messages::{
-    Answer, Ask, Empty, Feed, Frames, List, Operation, Preamble, Read, Reply, Request, Scrub,
+    Answer, Ask, Empty, Feed, Frames, Ids, List, Operation, Preamble, Read, Reply, Request, Scrub,
 };
 
 /// Version of the messages. A server refuses by name those that it does not know.
@@ -86,14 +87,15 @@ fn pack_with(head: &impl prost::Message, payloads: Vec<Bytes>) -> Message {
 
 /// The head of a message, and its payloads.
 pub(crate) fn unpack<H: prost::Message + Default>(
-    mut message: Bytes,
-) -> Result<(H, Bytes), Malformed> {
+    message: impl Into<Pieces>,
+) -> Result<(H, Pieces), Malformed> {
+    let mut message = message.into();
     let short = Malformed("it is too short");
     let len = message.try_get_u32().map_err(|_| short)? as usize;
-    if message.len() < len {
+    if message.remaining() < len {
         return Err(short);
     }
-    let head = H::decode(message.split_to(len)).map_err(|_| Malformed("its head"))?;
+    let head = H::decode(message.copy_to_bytes(len)).map_err(|_| Malformed("its head"))?;
     Ok((head, message))
 }
 
@@ -114,7 +116,7 @@ pub(crate) fn unpack_request(message: Bytes) -> (DriveId, Result<Operation, Fail
 }
 
 /// The outcome, or a part of it, and payloads that belong to it.
-pub(crate) fn unpack_reply(message: Bytes) -> Result<(Answer, Bytes), Failure> {
+pub(crate) fn unpack_reply(message: impl Into<Pieces>) -> Result<(Answer, Pieces), Failure> {
     let (reply, payloads) = unpack::<Reply>(message)?;
     match reply.answer.ok_or(Malformed("an unknown answer"))? {
         Answer::Failed(failed) => Err(ShardError::try_from(failed)?.into()),
@@ -150,16 +152,16 @@ fn split(frames: Vec<Frame>) -> (Frames, Vec<Bytes>) {
 }
 
 /// The frames of a message: slices of it.
-pub(crate) fn join(heads: Frames, mut payloads: Bytes) -> Result<Vec<Frame>, Malformed> {
+pub(crate) fn join(heads: Frames, mut payloads: impl Buf) -> Result<Vec<Frame>, Malformed> {
     let Frames { lens, checksums } = heads;
     let total = lens.iter().map(|len| *len as usize).sum::<usize>();
     let fits = lens.iter().all(|len| *len as usize <= FRAME_BYTES);
-    if lens.len() != checksums.len() || !fits || total != payloads.len() {
+    if lens.len() != checksums.len() || !fits || total != payloads.remaining() {
         return Err(Malformed("its frames"));
     }
     let frames = lens.into_iter().zip(checksums);
     Ok(frames
-        .map(|(len, checksum)| Frame { payload: payloads.split_to(len as usize), checksum })
+        .map(|(len, checksum)| Frame { payload: payloads.copy_to_bytes(len as usize), checksum })
         .collect())
 }
 

@@ -17,6 +17,9 @@ use crate::{ShardHeader, ShardId};
 /// Most frames of a segment that are read without waiting.
 const SEGMENT_INLINE_FRAMES: u64 = 4;
 
+/// A full cache evicts this part of its files at once, so that it searches them rarely.
+const EVICTED_PART: usize = 16;
+
 /// A file that is open for reading.
 pub(crate) struct OpenFile {
     pub(crate) file: Box<dyn File>,
@@ -77,6 +80,16 @@ struct Slots {
     tick: u64,
 }
 
+impl Slots {
+    /// Takes out the least recently used file and the `more` that follow it. There must be that many.
+    fn evict(&mut self, more: usize) -> Vec<Arc<OpenFile>> {
+        let mut uses: Vec<_> = self.slots.iter().map(|(key, (_, used))| (*used, *key)).collect();
+        uses.select_nth_unstable_by_key(more, |(used, _)| *used);
+        let oldest = uses.iter().take(more + 1);
+        oldest.filter_map(|(_, key)| self.slots.remove(key)).map(|(file, _)| file).collect()
+    }
+}
+
 impl OpenFiles {
     pub(crate) fn new(limit: usize) -> Self {
         Self { limit: limit.max(1), files: Mutex::default(), removals: AtomicU64::new(0) }
@@ -109,10 +122,10 @@ impl OpenFiles {
             let tick = files.tick;
             files.slots.insert(key, (file.clone(), tick));
             if files.slots.len() > self.limit {
-                let oldest = files.slots.iter().min_by_key(|(_, (_, used))| *used);
-                if let Some(oldest) = oldest.map(|(key, _)| *key) {
-                    files.slots.remove(&oldest);
-                }
+                let evicted = files.evict(self.limit / EVICTED_PART);
+                // Closing them must not hold up other readers.
+                drop(files);
+                drop(evicted);
             }
         }
         Ok(file)

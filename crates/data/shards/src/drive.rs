@@ -41,6 +41,8 @@ pub(crate) struct Drive {
     pub(crate) dir: PathBuf,
     pub(crate) id: DriveId,
     pub(crate) options: StoreOptions,
+    /// See [`Disk::rotates`].
+    pub(crate) rotates: Option<bool>,
     file_system: Option<u64>,
     /// Bytes of live shards.
     used_bytes: AtomicU64,
@@ -118,6 +120,7 @@ impl Drive {
     ) -> io::Result<Self> {
         let room = Room { space: disk.space(dir)?, at: runtime.clock.monotonic() };
         Ok(Self {
+            rotates: disk.rotates(dir),
             file_system: disk.device(dir)?,
             disk,
             runtime,

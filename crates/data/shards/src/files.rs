@@ -10,7 +10,7 @@ mod early_sync;
 mod gather;
 mod write;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::io;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
@@ -34,6 +34,9 @@ use gather::Stagings;
 
 /// Blobs of one session whose shards share a directory: 2 to the power of this.
 pub(crate) const SEQUENCE_BITS: u32 = 12;
+
+/// From this many wanted shards on, listing their directory takes fewer seeks than looking each name up.
+const LISTING_MIN_SHARDS: usize = 8;
 
 /// A directory: the session, and the sequence number without its lowest bits.
 type DirKey = (SessionId, u64);
@@ -324,6 +327,27 @@ impl Files {
             Err(ShardError::NotFound(_)) => Presence::Absent,
             Ok(_) | Err(_) => Presence::Damaged,
         }
+    }
+
+    /// Those of `ids` whose files have a name; opens none. It leaves out what it cannot read, so a shard that is
+    /// left out need not be absent. May wait.
+    pub(crate) fn listed(&self, ids: &[ShardId]) -> HashSet<ShardId> {
+        let mut sorted = ids.to_vec();
+        sorted.sort_unstable();
+        let mut listed = HashSet::new();
+        for wanted in sorted.chunk_by(|a, b| dir_key(a) == dir_key(b)) {
+            let key = wanted.first().map(dir_key);
+            let Some(key) = key.filter(|key| self.dirs.contains(*key)) else { continue };
+            if wanted.len() < LISTING_MIN_SHARDS {
+                let exists =
+                    |id: &&ShardId| self.drive.disk.exists(&self.path(id)).unwrap_or(false);
+                listed.extend(wanted.iter().filter(exists));
+            } else {
+                let names = self.ids_in(key).unwrap_or_default();
+                listed.extend(wanted.iter().filter(|id| names.binary_search(id).is_ok()));
+            }
+        }
+        listed
     }
 
     /// Looks for directories that somebody has put there since the store opened. May wait.

@@ -2,7 +2,7 @@
 //! whether a copy is there. Files are opened by their paths and never taken from the cache of open ones, which
 //! would not notice that one was removed, cut or replaced. Not here: what is done about damage.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io;
 use std::path::Path;
 
@@ -282,19 +282,40 @@ fn verifies(id: &ShardId, number: u64, frame: &[u8]) -> bool {
     })
 }
 
+/// What proves that a copy is there.
+#[derive(Clone, Copy)]
+pub(crate) enum Evidence {
+    /// The header and the length of its file.
+    Headers,
+    /// The name of its own file, or the length of its segment.
+    Names,
+}
+
 /// Whether these copies are there. May wait.
-pub(crate) fn presence(core: &Core, ids: &[ShardId]) -> Result<Vec<Presence>, ShardError> {
+pub(crate) fn presence(
+    core: &Core,
+    ids: &[ShardId],
+    evidence: Evidence,
+) -> Result<Vec<Presence>, ShardError> {
+    let listed = match evidence {
+        Evidence::Headers => HashSet::new(),
+        Evidence::Names => core.files.listed(ids),
+    };
     // The length of each segment's file, as its path leads to it now.
     let mut lengths: HashMap<u64, Option<u64>> = HashMap::new();
     let mut found = Vec::with_capacity(ids.len());
     for id in ids {
+        if listed.contains(id) {
+            found.push(Presence::Whole);
+            continue;
+        }
         found.push(match core.segments.find(id, true) {
             Ok(Some(place)) => {
                 let number = place.segment.number();
                 let len = match lengths.get(&number) {
                     Some(len) => *len,
                     None => {
-                        let len = segment_len(&core.drive, &place.segment);
+                        let len = segment_len(&core.drive, &place.segment, evidence);
                         *lengths.entry(number).or_insert(len)
                     }
                 };
@@ -321,7 +342,12 @@ fn presence_again(core: &Core, id: &ShardId) -> Result<Presence, ShardError> {
     }
 }
 
-fn segment_len(drive: &Drive, segment: &Segment) -> Option<u64> {
-    let file = open_segment(drive, segment)?;
-    file.len().ok()
+fn segment_len(drive: &Drive, segment: &Segment, evidence: Evidence) -> Option<u64> {
+    match evidence {
+        Evidence::Headers => open_segment(drive, segment)?.len().ok(),
+        Evidence::Names => {
+            let stamp = drive.disk.stamp(&segment_path(&drive.dir, segment.number()));
+            stamp.ok().map(|stamp| stamp.len)
+        }
+    }
 }

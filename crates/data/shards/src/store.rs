@@ -21,6 +21,7 @@ use crate::drive::Drive;
 use crate::files::Files;
 use crate::frame::CHECKSUM_BYTES;
 use crate::pool::Pool;
+use crate::scrub::Evidence;
 use crate::segments::{self, Queue, Request, Segments};
 use crate::sink::ShardSink;
 use crate::stop_mark::StopMark;
@@ -47,6 +48,16 @@ const CLOSE_DEADLINE: Duration = Duration::from_secs(10);
 /// KiB of small shards that may wait for the thread that writes segments.
 pub(crate) const QUEUE_KIB: usize = 64 * 1024;
 
+/// Most read threads that [`StoreOptions::for_machine`] gives one drive, and all drives together.
+const DRIVE_READ_THREADS: usize = 32;
+const MACHINE_READ_THREADS: usize = 256;
+
+/// Most read threads of a rotating drive: more would only move its one head between more files.
+const ROTATING_READ_THREADS: usize = 4;
+
+/// Most open files that [`StoreOptions::for_machine`] gives one drive.
+const OPEN_FILES_MAX: usize = 4096;
+
 /// How a store behaves.
 #[derive(Clone, Debug)]
 pub struct StoreOptions {
@@ -55,7 +66,8 @@ pub struct StoreOptions {
     /// Free bytes below which the drive takes no new shards, whatever the watermark.
     pub min_free_bytes: u64,
     /// Threads for reads that have to wait for the device. With none here and none for writes the store has no thread
-    /// at all, and its callers do all work themselves: in a simulation, equal calls then have equal effects.
+    /// at all, and its callers do all work themselves: in a simulation, equal calls then have equal effects. A rotating drive
+    /// starts four at most.
     pub read_threads: usize,
     /// Threads for shards with files of their own, and for deletes. See also `read_threads`.
     pub write_threads: usize,
@@ -82,6 +94,19 @@ impl Default for StoreOptions {
 }
 
 impl StoreOptions {
+    /// Raises the read threads and the open files to suit a machine with `cores` and `drives`, whose process may have
+    /// `descriptors` files open. All drives together take an eighth of those.
+    pub fn for_machine(self, cores: usize, drives: usize, descriptors: usize) -> Self {
+        let drives = drives.max(1);
+        let threads = (2 * cores).min(MACHINE_READ_THREADS / drives).min(DRIVE_READ_THREADS);
+        let files = (descriptors / 8 / drives).min(OPEN_FILES_MAX);
+        Self {
+            read_threads: threads.max(self.read_threads),
+            open_files: files.max(self.open_files),
+            ..self
+        }
+    }
+
     fn has_threads(&self) -> bool {
         self.read_threads + self.write_threads > 0
     }
@@ -214,8 +239,12 @@ impl Store {
             (Queue::to_caller(appender), None)
         };
         let threads = |name: &str, n| Pool::new(name, n).map_err(failed("start threads for"));
+        let read_threads = match drive.rotates {
+            Some(true) => drive.options.read_threads.min(ROTATING_READ_THREADS),
+            Some(false) | None => drive.options.read_threads,
+        };
         let core = Arc::new(Core {
-            reads: threads("shard-read", drive.options.threads(drive.options.read_threads))?,
+            reads: threads("shard-read", drive.options.threads(read_threads))?,
             writes: threads("shard-write", drive.options.threads(drive.options.write_threads))?,
             background: threads("shard-back", drive.options.threads(1))?,
             compactor: Mutex::default(),
@@ -429,10 +458,27 @@ impl Store {
     /// # Errors
     /// `Away` when closed.
     pub async fn presence(&self, ids: Vec<ShardId>) -> Result<Vec<Presence>, ShardError> {
+        self.look_for(ids, Evidence::Headers).await
+    }
+
+    /// As [`Store::presence`], but judged by indexes and directory listings: it reads no header, and so takes a
+    /// large shard whose file is damaged or cut for whole.
+    ///
+    /// # Errors
+    /// `Away` when closed.
+    pub async fn listed(&self, ids: Vec<ShardId>) -> Result<Vec<Presence>, ShardError> {
+        self.look_for(ids, Evidence::Names).await
+    }
+
+    async fn look_for(
+        &self,
+        ids: Vec<ShardId>,
+        evidence: Evidence,
+    ) -> Result<Vec<Presence>, ShardError> {
         let mut found = Vec::with_capacity(ids.len());
         for some in ids.chunks(PRESENCE_IDS) {
             let some = some.to_vec();
-            let job = move |core: &Core| scrub::presence(core, &some);
+            let job = move |core: &Core| scrub::presence(core, &some, evidence);
             found.extend(self.in_pool(&self.core.reads, job).await?);
         }
         Ok(found)

@@ -102,7 +102,7 @@ async fn run_machine(
         runtime: runtime.clone(),
         disk: disk.clone(),
         node: node.clone(),
-        stores: config.keep_free.options(),
+        stores: process::fit_stores(config.keep_free.options(), &config.mode),
         speaks: config.named.speaks,
     };
     service.status("Starting: opening the drives and the metadata");

@@ -40,7 +40,7 @@ fn small(number: u32) -> Result<u8, Malformed> {
 
 impl From<Vec<ShardId>> for Ids {
     fn from(ids: Vec<ShardId>) -> Self {
-        Self { ids: ids.into_iter().map(Id::from).collect() }
+        Self { ids: ids.into_iter().map(Id::from).collect(), names_suffice: false }
     }
 }
 
@@ -358,8 +358,12 @@ mod tests {
                 "3a1a0a1609a1000000000000001002180321c1000000000000001009",
             ),
             (
-                Operation::Presence(Ids { ids: vec![id] }),
+                Operation::Presence(Ids { ids: vec![id], names_suffice: false }),
                 "42180a1609a1000000000000001002180321c100000000000000",
+            ),
+            (
+                Operation::Presence(Ids { ids: vec![id], names_suffice: true }),
+                "421a0a1609a1000000000000001002180321c1000000000000001001",
             ),
             (
                 Operation::Scrub(Scrub { after, bytes: 5, shards: 6 }),

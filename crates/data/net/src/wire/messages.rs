@@ -128,6 +128,9 @@ pub(crate) struct Id {
 pub(crate) struct Ids {
     #[prost(message, repeated, tag = "1")]
     pub(crate) ids: Vec<Id>,
+    /// Set when the drive need not read their headers. Version 0.3 ignores it, and reads them.
+    #[prost(bool, tag = "2")]
+    pub(crate) names_suffice: bool,
 }
 
 /// A [`ShardHeader`].

@@ -33,6 +33,10 @@ impl Dirs {
         dirs.len() > known
     }
 
+    pub(super) fn contains(&self, key: DirKey) -> bool {
+        self.0.lock().contains_key(&key)
+    }
+
     /// Begins work in a directory, which is made if it is not there. May wait.
     pub(super) fn enter(&self, drive: &Drive, key: DirKey) -> Result<(), ShardError> {
         let mut dirs = self.0.lock();

@@ -8,6 +8,9 @@
 //! A record is read before the drives are asked, and its copies were durable before it was written: so a copy that is
 //! absent is lost, or was replaced meanwhile. Filing reads the record again and ignores copies that it does not
 //! name any more.
+//!
+//! The drives answer from their indexes and directory listings, because a header costs a seek for each large shard. The
+//! scrub finds damage inside files. Only a round that an operator has asked for reads the headers too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -58,6 +61,8 @@ pub(crate) struct Sweep {
     /// When the next round begins at the latest, on the monotonic clock.
     due: Duration,
     is_asked: bool,
+    /// What the next round asks of the drives.
+    next_evidence: Evidence,
     size: Size,
     done: u64,
     /// Blobs of the last round.
@@ -74,9 +79,18 @@ pub(crate) struct Sweep {
     next_save: Duration,
 }
 
+/// What proves that a drive has a copy.
+#[derive(Clone, Copy, Default)]
+enum Evidence {
+    #[default]
+    Names,
+    Headers,
+}
+
 /// A round under way.
 #[derive(Default)]
 struct Round {
+    evidence: Evidence,
     /// The first record that was not looked at.
     from: Option<Key>,
     blobs: u64,
@@ -114,6 +128,7 @@ impl Sweep {
             round: None,
             due: started + AFTER_START,
             is_asked: false,
+            next_evidence: Evidence::Names,
             size: Size::new(PIECE_FIRST, PIECE_MIN, PIECE_MAX),
             done: 0,
             last: None,
@@ -224,7 +239,8 @@ impl Sweep {
         let epoch = self.engine.topology().layout.epoch;
         self.pass = Some(SweepPass { v: 1, answers, epoch, ..SweepPass::default() });
         (self.is_asked, self.next_save) = (false, began);
-        Round { began, refills: upkeep.refills.begin(began), ..Round::default() }
+        let evidence = std::mem::take(&mut self.next_evidence);
+        Round { evidence, began, refills: upkeep.refills.begin(began), ..Round::default() }
     }
 
     /// Looks for the copies of a page of blobs.
@@ -237,7 +253,8 @@ impl Sweep {
         let next = engine.visit_blobs(round.from.as_ref(), self.size.get(), &mut note).await?;
         let count = blobs.len();
         blobs.iter().for_each(|(_, blob)| engine.note_spread(blob));
-        let Looked { losses, silent, away, error } = engine.losses(blobs, PATIENCE).await;
+        let Looked { losses, silent, away, error } =
+            engine.losses(blobs, round.evidence, PATIENCE).await;
         if let Some(SweepPass { skipped, .. }) = &mut self.pass {
             skipped.extend(away);
             skipped.sort_unstable();
@@ -315,7 +332,7 @@ impl Engine {
         }
         // Boxed, so that this rare path does not enlarge the future of every write.
         let blobs = vec![(home.token(), BlobLocation::of(blob))];
-        let looked = self.losses(blobs, RECHECK_PATIENCE).boxed().await;
+        let looked = self.losses(blobs, Evidence::Headers, RECHECK_PATIENCE).boxed().await;
         let copies: Vec<Missed> = looked.losses.into_iter().flat_map(|loss| loss.copies).collect();
         if copies.is_empty() {
             return;
@@ -327,7 +344,12 @@ impl Engine {
     }
 
     /// What is lost of these blobs.
-    async fn losses(&self, blobs: Vec<(Token, BlobLocation)>, patience: Duration) -> Looked {
+    async fn losses(
+        &self,
+        blobs: Vec<(Token, BlobLocation)>,
+        evidence: Evidence,
+        patience: Duration,
+    ) -> Looked {
         let mut by_drive: BTreeMap<DriveId, Vec<(usize, CopyPlace)>> = BTreeMap::new();
         for (at, (_, location)) in blobs.iter().enumerate() {
             for place in &location.copies {
@@ -337,7 +359,7 @@ impl Engine {
         let mut lost: Vec<Vec<Missed>> = blobs.iter().map(|_| Vec::new()).collect();
         let (mut silent, mut away, mut error) = (Vec::new(), Vec::new(), None);
         let ask = by_drive.into_iter().map(|(drive, places)| {
-            let answer = self.lost_on(drive, places, &blobs, patience);
+            let answer = self.lost_on(drive, places, &blobs, evidence, patience);
             async move { (drive, answer.await) }
         });
         for (drive, answer) in join_all(ask).await {
@@ -368,6 +390,7 @@ impl Engine {
         drive: DriveId,
         places: Vec<(usize, CopyPlace)>,
         blobs: &[(Token, BlobLocation)],
+        evidence: Evidence,
         patience: Duration,
     ) -> Result<Vec<(usize, Missed)>, ShardError> {
         let missed =
@@ -380,7 +403,10 @@ impl Engine {
             Some(ShardId { blob: location.id, index: place.index, copy: place.copy })
         };
         let ids: Vec<ShardId> = places.iter().filter_map(id).collect();
-        let ask = self.inner.carrier.presence(drive, ids);
+        let ask = match evidence {
+            Evidence::Names => self.inner.carrier.listed(drive, ids),
+            Evidence::Headers => self.inner.carrier.presence(drive, ids),
+        };
         let presences = self.patiently(drive, patience, ask).await?;
         let lost = places.iter().zip(presences).filter_map(|((at, place), presence)| {
             let fault = match presence {
@@ -441,6 +467,7 @@ impl Worker for Sweep {
 
     fn round_asked(&mut self) {
         self.is_asked = true;
+        self.next_evidence = Evidence::Headers;
     }
 
     fn gauge(&self) -> Gauge {
