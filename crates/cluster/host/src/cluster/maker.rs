@@ -2,11 +2,11 @@
 
 use std::future::Future;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use runtime::Runtime;
 use runtime::disk::Disk;
+use runtime::{Runtime, spawn_thread};
 use shards::{Identity, OpenError, Store, StoreOptions};
 use tokio::sync::oneshot;
 use types::{DriveId, NodeId, RefillId};
@@ -118,6 +118,27 @@ impl Maker {
             self.remade.set(identity);
         }
         Ok(store)
+    }
+
+    /// Opens the drives at `paths` in parallel, and returns the outcomes in the same order. Blocks.
+    pub(super) fn open_all<'a>(
+        &self,
+        paths: impl Iterator<Item = &'a Path>,
+    ) -> Vec<Result<Arc<Store>, OpenError>> {
+        let begin = |path: &'a Path| {
+            let (reply, outcome) = mpsc::channel();
+            let maker = self.clone();
+            let own_path = path.to_owned();
+            let thread =
+                spawn_thread("drive-open", move || drop(reply.send(maker.open(&own_path))));
+            (path, thread, outcome)
+        };
+        let begun: Vec<_> = paths.map(begin).collect();
+        // If the system gave no thread, or the thread panicked, this one opens the drive.
+        let outcomes = begun
+            .into_iter()
+            .map(|(path, _thread, outcome)| outcome.recv().unwrap_or_else(|_| self.open(path)));
+        outcomes.collect()
     }
 
     /// Closes a store on a thread of its own; the answer comes when it is closed, which it may never be when its

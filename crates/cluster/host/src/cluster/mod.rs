@@ -261,8 +261,9 @@ impl Opener<'_> {
         opening: &mut Opening,
     ) -> anyhow::Result<Layout> {
         plan.missing.into_iter().for_each(|missing| opening.miss(missing));
-        for (slot, id) in plan.open {
-            layout = opening.open(layout, slot, id)?;
+        let opened = opening.maker.open_all(plan.open.iter().map(|(slot, _)| &*slot.path));
+        for ((slot, id), opened) in plan.open.into_iter().zip(opened) {
+            layout = opening.take(layout, slot, id, opened)?;
         }
         for (slot, id) in plan.refill {
             layout = opening.refill(layout, slot, id)?;
@@ -426,9 +427,15 @@ impl Opening {
         Self { maker, places, stores, notes: Vec::new(), refilled: Vec::new() }
     }
 
-    /// Opens a drive of the layout; one that cannot be opened is missing.
-    fn open(&mut self, layout: Layout, slot: Slot, id: DriveId) -> anyhow::Result<Layout> {
-        match self.maker.open(&slot.path) {
+    /// Takes a drive of the layout; one that could not be opened is missing.
+    fn take(
+        &mut self,
+        layout: Layout,
+        slot: Slot,
+        id: DriveId,
+        opened: Result<Arc<Store>, OpenError>,
+    ) -> anyhow::Result<Layout> {
+        match opened {
             Ok(store) => {
                 self.add(id, slot.path, store);
                 let is_moved = layout.drive(id).is_some_and(|drive| drive.path_hint != slot.hint);
@@ -451,7 +458,8 @@ impl Opening {
             Ok(()) => {
                 self.notes.push(refilled(id, &slot.path));
                 self.refilled.push(id);
-                self.open(layout, slot, id)
+                let opened = self.maker.open(&slot.path);
+                self.take(layout, slot, id, opened)
             }
             Err(error) => {
                 let why = format!("it was lost, and cannot be recreated: {error}");
