@@ -150,8 +150,13 @@ impl Disk for RealDisk {
 
     fn stamp(&self, path: &Path) -> io::Result<Stamp> {
         let metadata = fs::metadata(path)?;
-        let whole_ns = metadata.mtime().wrapping_mul(1_000_000_000);
-        let modified_ns = whole_ns.wrapping_add(metadata.mtime_nsec()) as u64;
+        // A copy tool restores the mtime of a directory even if it left files out. It cannot set the ctime.
+        let (seconds, nanoseconds) = if metadata.is_dir() {
+            (metadata.ctime(), metadata.ctime_nsec())
+        } else {
+            (metadata.mtime(), metadata.mtime_nsec())
+        };
+        let modified_ns = seconds.wrapping_mul(1_000_000_000).wrapping_add(nanoseconds) as u64;
         Ok(Stamp { len: metadata.len(), modified_ns })
     }
 
