@@ -70,6 +70,10 @@ impl<'a> Checker<'a> {
         if !is_used {
             return Ok(());
         }
+        let is_affected = !survey.away.is_empty() || !survey.problems.is_empty();
+        if is_affected && self.has_only_garbage_parts(blob, here).await? {
+            return Ok(());
+        }
         for drive in &survey.away {
             *self.away.entry(*drive).or_default() += 1;
         }
@@ -123,6 +127,28 @@ impl<'a> Checker<'a> {
             self.tell_lost(&owners, &lost, &model);
         }
         Ok(())
+    }
+
+    /// Whether only parts of aborted uploads and deleted objects use the blob. A hold may keep those for long, and
+    /// health does not count them either.
+    async fn has_only_garbage_parts(
+        &self,
+        blob: &BlobLocation,
+        here: &Around<'a>,
+    ) -> Result<bool, KvError> {
+        let references_to = |target| Cursor::new(self.reader, keys::references(here.token, target));
+        let mut references = references_to(Target::Blob(blob.id));
+        while let Some(entry) = references.next().await? {
+            let parsed = reference::parse_key(entry.key.as_bytes());
+            let Some((_, Owner::Part(upload, _))) = parsed else { return Ok(false) };
+            let is_garbage = here.garbage.contains(&Candidate::PartSet(upload))
+                && !here.uploads.contains_key(&upload)
+                && references_to(Target::PartSet(upload)).next().await?.is_none();
+            if !is_garbage {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Looks for each copy that the record names; `None` when the drives are not looked at.

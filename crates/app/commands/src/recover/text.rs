@@ -87,6 +87,13 @@ impl Render for Recovered {
         for obstacle in &self.obstacles {
             writeln!(out, "Incomplete: {}", printable(obstacle))?;
         }
+        if self.aborted_uploads > 0 {
+            writeln!(
+                out,
+                "{} unfinished multipart upload(s) had lost parts, and were aborted. Their clients must begin again.",
+                self.aborted_uploads
+            )?;
+        }
         match self.missing_versions {
             0 => writeln!(
                 out,
@@ -103,7 +110,7 @@ impl Render for Recovered {
         if !self.is_complete() {
             writeln!(
                 out,
-                "The recovery is incomplete, and nothing was deleted. Run `undercroft recover` again after each remedy. \
+                "The recovery is incomplete, and no version was deleted. Run `undercroft recover` again after each remedy. \
                  Go on only if you accept the loss."
             )?;
         }

@@ -134,3 +134,34 @@ async fn a_record_without_a_digest_takes_no_bytes() {
     assert!(!found.is_provable());
     assert!(matches!(refill(&world, &found, 0, &content).await, Err(RefillError::NoEvidence)));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn open_uploads_with_lost_parts_are_aborted_and_garbage_parts_are_no_loss() {
+    let mut world = World::new().await;
+    let content = bytes(LARGE, 1);
+    let deleted = world.begin("deleted").await;
+    let etag = world.part("deleted", deleted, 1, &content).await.etag;
+    world.complete("deleted", deleted, &[(1, &etag)]).await.expect("completed");
+    assert!(world.delete("deleted").await);
+    let broken = world.begin("broken").await;
+    let broken_etag = world.part("broken", broken, 1, &content).await.etag;
+    let problems = async |world: &World| {
+        let mut problems = Vec::new();
+        world.engine.audit(&mut |problem| problems.push(problem)).await.expect("an audit");
+        problems
+    };
+
+    replace_all_drives(&mut world);
+    let whole = world.begin("whole").await;
+    let whole_etag = world.part("whole", whole, 1, &content).await.etag;
+    assert!(!problems(&world).await.is_empty(), "the open upload has lost its part");
+    world.engine.set_adopting(true);
+    assert_eq!(world.engine.abort_lost_uploads().await.expect("a count"), 0);
+    world.engine.set_adopting(false);
+    assert_eq!(world.engine.abort_lost_uploads().await.expect("a count"), 1);
+
+    world.complete("broken", broken, &[(1, &broken_etag)]).await.expect_err("it was aborted");
+    world.complete("whole", whole, &[(1, &whole_etag)]).await.expect("completed");
+    let left = problems(&world).await;
+    assert!(left.is_empty(), "{left:?}");
+}

@@ -43,7 +43,8 @@ pub struct RecoveryStatus {
     pub targets: Vec<String>,
 }
 
-/// Declares that all machines have joined, and waits until their drives are searched for shards.
+/// Declares that all machines have joined, and waits until their drives are searched for shards. Then it aborts the open
+/// uploads that have lost a part.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct SearchDrives;
 
@@ -52,6 +53,8 @@ pub struct SearchDrives;
 pub struct DrivesSearched {
     /// Why the search is incomplete, if it is.
     pub obstacle: Option<String>,
+    /// The number of uploads that were aborted.
+    pub aborted_uploads: u64,
 }
 
 /// Lists a page of the versions whose bytes cannot be read.
@@ -90,6 +93,8 @@ pub struct Recovered {
     pub missing_versions: u64,
     /// Their size.
     pub missing_bytes: u64,
+    /// Multipart uploads that were open at the backup, and have lost a part.
+    pub aborted_uploads: u64,
 }
 
 impl Recovered {
@@ -128,7 +133,12 @@ impl Operation for SearchDrives {
         let search = ShardSearch::new(control);
         search.end_joining().await?;
         search.finished(progress).await?;
-        Ok(DrivesSearched { obstacle: search.obstacle().await? })
+        let obstacle = search.obstacle().await?;
+        let aborted_uploads = match obstacle {
+            Some(_) => 0,
+            None => control.engine.abort_lost_uploads().await?,
+        };
+        Ok(DrivesSearched { obstacle, aborted_uploads })
     }
 }
 
@@ -154,7 +164,7 @@ pub async fn recovery_status(place: &StorePlace) -> Result<Option<RecoveryStatus
     Ok(client::call(&place.meta, &GetRecovery, &|_| {}).await?)
 }
 
-/// Brings back all objects that can return, and tells `on_missing` of the others. It deletes nothing.
+/// Brings back all objects that can return, and tells `on_missing` of the others. It deletes no shard.
 ///
 /// # Errors
 /// When the server stops or refuses.
@@ -166,7 +176,9 @@ pub async fn finish_recovery(
 ) -> Result<Recovered, MetadataError> {
     let finished = async {
         let mut recovered = Recovered::default();
-        recovered.obstacles.extend(ask(place, &SearchDrives, progress).await?.obstacle);
+        let searched = ask(place, &SearchDrives, progress).await?;
+        recovered.obstacles.extend(searched.obstacle);
+        recovered.aborted_uploads = searched.aborted_uploads;
         if later == LaterVersions::Fetch {
             fetch_from_targets(place, progress, &mut recovered).await?;
         }
