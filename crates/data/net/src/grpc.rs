@@ -1,19 +1,20 @@
 //! Calls over gRPC: one method for each service, a stream of messages both ways, on HTTP/2 over TLS.
 //!
-//! tonic frames the messages; connections are hyper's, so that both transports share one TLS configuration and a peer is
+//! `framing` frames the messages; connections are hyper's, so that both transports share one TLS configuration and a peer is
 //! known before its first request is read. Hosts that want to join are led away by the name that they ask for, to where
 //! nothing else is answered, little is read and time is short. Not here: what the messages say.
 
+mod framing;
+
 use std::convert::Infallible;
 use std::error::Error;
-use std::future::{Ready, ready};
+use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, Bytes};
+use bytes::Bytes;
 use futures::future::BoxFuture;
-use futures::stream::{self, BoxStream};
-use http::{Request, Response, Uri, header};
+use http::{HeaderValue, Request, Response, Uri, header};
 use hyper::client::conn::http2 as client;
 use hyper::server::conn::http2 as server;
 use hyper::service::service_fn;
@@ -24,38 +25,63 @@ use runtime::Clock;
 use rustls::pki_types::ServerName;
 use rustls::server::Acceptor;
 use rustls::{ClientConfig, ServerConfig};
+use tokio::io::BufReader;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::JoinSet;
 use tokio_rustls::server::TlsStream;
 use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
-use tonic::body::Body;
-use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBody, EncodeBuf, Encoder};
-use tonic::server::{Grpc, StreamingService};
-use tonic::{Code, Status, Streaming};
 
 use crate::address::NodeAddress;
 use crate::identity::IdentityError;
 use crate::limits::{
-    CONNECT_MAX, CONNECTION_WINDOW_BYTES, HANDSHAKES_MAX, HTTP2_FRAME_BYTES, JOIN_MAX,
-    JOIN_MESSAGE_MAX_BYTES, JOINERS_MAX, KEEP_ALIVE, KEEP_ALIVE_TIMEOUT, MESSAGE_MAX_BYTES,
-    STREAM_WINDOW_BYTES,
+    CALL_BYTES_PER_SECOND, CONNECT_MAX, CONNECTION_WINDOW_BYTES, HANDSHAKES_MAX, HTTP2_FRAME_BYTES,
+    JOIN_MAX, JOIN_MESSAGE_MAX_BYTES, JOINERS_MAX, KEEP_ALIVE, KEEP_ALIVE_ROUND_TRIPS,
+    KEEP_ALIVE_TIMEOUT, MESSAGE_MAX_BYTES, REQUEST_WINDOW_BYTES, RESPONSE_WINDOW_BYTES,
+    ROUND_TRIP_MAX, TLS_RECEIVE_BYTES, TLS_SEND_BYTES,
 };
-use crate::link::{Call, Dial, Link, LinkError, Message, Refusal, Reused, cut, unreached, within};
+use crate::link::{
+    Call, Connections, Dial, Link, LinkError, Message, Refusal, cut, unreached, within,
+};
 use crate::listen::Serving;
+use crate::pieces::Pieces;
 use crate::roster::Caller;
 use crate::service::{JOIN, Service};
 use crate::tls::{JOIN_NAME, Tls};
+
+use framing::{MessageBody, MessageReader, STATUS};
 
 /// Calls dropped of late that a connection bears. Whoever reads from several drives drops the slowest all day long, and
 /// what protects a server from strangers there would cut off our own.
 const DROPPED_CALLS: usize = 1 << 16;
 /// As ALPN names HTTP/2.
 const PROTOCOL: &[u8] = b"h2";
+const CONTENT_TYPE: HeaderValue = HeaderValue::from_static("application/grpc");
+
+type Socket = BufReader<TcpStream>;
+
+/// The round trip of a connection, as its TLS handshake took it.
+#[derive(Clone, Copy)]
+struct RoundTrip(Duration);
+
+impl RoundTrip {
+    fn since(began: Duration, clock: &dyn Clock) -> Self {
+        Self(clock.monotonic().saturating_sub(began).min(ROUND_TRIP_MAX))
+    }
+
+    fn ping_timeout(self) -> Duration {
+        KEEP_ALIVE_TIMEOUT + self.0 * KEEP_ALIVE_ROUND_TRIPS
+    }
+
+    fn request_window_bytes(self) -> u32 {
+        let in_flight = self.0.as_secs_f64() * f64::from(CALL_BYTES_PER_SECOND);
+        (in_flight as u32).clamp(REQUEST_WINDOW_BYTES, RESPONSE_WINDOW_BYTES)
+    }
+}
 
 /// The way to one node over gRPC.
 pub(crate) struct GrpcLink {
-    connection: Reused<Dialer>,
+    connections: Connections<Dialer>,
     uri: Uri,
 }
 
@@ -72,7 +98,7 @@ impl GrpcLink {
         config.alpn_protocols = vec![PROTOCOL.to_vec()];
         let tls = TlsConnector::from(Arc::new(config));
         let dialer = Dialer { address, name, tls, clock: clock.clone() };
-        Ok(Self { connection: Reused::new(dialer, clock), uri })
+        Ok(Self { connections: Connections::new(dialer, clock), uri })
     }
 }
 
@@ -90,19 +116,23 @@ struct Dialer {
 
 #[async_trait::async_trait]
 impl Dial for Dialer {
-    type Connection = client::SendRequest<Body>;
+    type Connection = client::SendRequest<MessageBody>;
 
     async fn dial(&self) -> Result<Self::Connection, LinkError> {
         let NodeAddress { host, port, .. } = &self.address;
         let tcp = connect_tcp((host.as_str(), *port), &*self.clock).await.map_err(unreached)?;
-        let stream = self.tls.connect(self.name.clone(), tcp).await.map_err(unreached)?;
+        let socket = Socket::with_capacity(TLS_RECEIVE_BYTES, tcp);
+        let began = self.clock.monotonic();
+        let mut stream = self.tls.connect(self.name.clone(), socket).await.map_err(unreached)?;
+        let round_trip = RoundTrip::since(began, &*self.clock);
+        stream.get_mut().1.set_buffer_limit(Some(TLS_SEND_BYTES));
         let (sender, connection) = client::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
-            .initial_stream_window_size(STREAM_WINDOW_BYTES)
+            .initial_stream_window_size(RESPONSE_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .max_frame_size(HTTP2_FRAME_BYTES)
             .keep_alive_interval(KEEP_ALIVE)
-            .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
+            .keep_alive_timeout(round_trip.ping_timeout())
             .keep_alive_while_idle(true)
             .max_concurrent_reset_streams(DROPPED_CALLS)
             .max_local_error_reset_streams(None)
@@ -126,13 +156,24 @@ impl Dial for Dialer {
 #[async_trait::async_trait]
 impl Link for GrpcLink {
     async fn open(&self) -> Result<Box<dyn Call>, LinkError> {
-        let mut connection = self.connection.get().await?;
+        self.begin(self.connections.short().await?)
+    }
+
+    async fn open_bulk(&self) -> Result<Box<dyn Call>, LinkError> {
+        self.begin(self.connections.bulk().await?)
+    }
+}
+
+impl GrpcLink {
+    fn begin(
+        &self,
+        mut connection: client::SendRequest<MessageBody>,
+    ) -> Result<Box<dyn Call>, LinkError> {
         let (outgoing, messages) = mpsc::channel(1);
-        let body = EncodeBody::new_client(Pieces, outgoing_stream(messages), None, None);
         let request = Request::post(self.uri.clone())
             .header(header::TE, "trailers")
-            .header(header::CONTENT_TYPE, "application/grpc")
-            .body(Body::new(body))
+            .header(header::CONTENT_TYPE, CONTENT_TYPE)
+            .body(MessageBody::request(messages))
             .map_err(cut)?;
         let response = connection.send_request(request);
         let incoming = async move {
@@ -141,25 +182,35 @@ impl Link for GrpcLink {
                 true => unreached(why(&error)),
                 false => cut(why(&error)),
             })?;
-            let status = response.status();
-            if let Some(refusal) = Status::from_header_map(response.headers()) {
-                return Err(match refusal.code() {
-                    Code::PermissionDenied => LinkError::Refused(Refusal::Banned),
-                    Code::Unauthenticated => LinkError::Refused(Refusal::Outdated),
-                    Code::Unimplemented => LinkError::Refused(Refusal::NotServed),
-                    _ => cut(refusal),
-                });
+            match response.headers().get(STATUS) {
+                Some(status) => Err(refusal_of(status)),
+                None => Ok(MessageReader::response(response.into_body())),
             }
-            let (body, max) = (response.into_body(), Some(MESSAGE_MAX_BYTES));
-            Ok(Streaming::new_response(Pieces, body, status, None, max))
         };
         let incoming = Incoming::Awaited(Box::pin(incoming));
         Ok(Box::new(GrpcCall { outgoing: Some(outgoing), incoming }))
     }
 }
 
+/// gRPC's codes PERMISSION_DENIED, UNAUTHENTICATED and UNIMPLEMENTED.
+fn status_of(refusal: Refusal) -> HeaderValue {
+    HeaderValue::from_static(match refusal {
+        Refusal::Banned => "7",
+        Refusal::Outdated => "16",
+        Refusal::NotServed => "12",
+    })
+}
+
+fn refusal_of(status: &HeaderValue) -> LinkError {
+    let all = [Refusal::Banned, Refusal::Outdated, Refusal::NotServed];
+    match all.into_iter().find(|refusal| status_of(*refusal) == *status) {
+        Some(refusal) => LinkError::Refused(refusal),
+        None => cut(format_args!("the gRPC status {status:?}")),
+    }
+}
+
 /// hyper says what failed, and its source why.
-fn why(error: &hyper::Error) -> String {
+fn why(error: &impl Error) -> String {
     error.source().map_or_else(|| error.to_string(), |source| format!("{error}: {source}"))
 }
 
@@ -171,8 +222,8 @@ struct GrpcCall {
 
 enum Incoming {
     /// A server's headers come with its first message, or when it ends.
-    Awaited(BoxFuture<'static, Result<Streaming<Bytes>, LinkError>>),
-    Open(Streaming<Bytes>),
+    Awaited(BoxFuture<'static, Result<MessageReader, LinkError>>),
+    Open(MessageReader),
     Failed(LinkError),
 }
 
@@ -209,57 +260,16 @@ impl Call for GrpcCall {
     }
 
     async fn receive(&mut self) -> Result<Option<Bytes>, LinkError> {
+        Ok(self.receive_pieces().await?.map(Pieces::into_bytes))
+    }
+
+    async fn receive_pieces(&mut self) -> Result<Option<Pieces>, LinkError> {
         self.incoming.open().await;
         match &mut self.incoming {
-            Incoming::Open(stream) => stream.message().await.map_err(cut),
+            Incoming::Open(stream) => stream.next().await,
             Incoming::Failed(error) => Err(error.clone()),
             Incoming::Awaited(_) => Ok(None),
         }
-    }
-}
-
-fn outgoing_stream(
-    mut messages: mpsc::Receiver<Message>,
-) -> impl stream::Stream<Item = Result<Message, Status>> + Send + 'static {
-    stream::poll_fn(move |context| messages.poll_recv(context).map(|message| message.map(Ok)))
-}
-
-/// Passes messages through as they are.
-#[derive(Clone, Copy)]
-struct Pieces;
-
-impl Codec for Pieces {
-    type Encode = Message;
-    type Decode = Bytes;
-    type Encoder = Self;
-    type Decoder = Self;
-
-    fn encoder(&mut self) -> Self {
-        *self
-    }
-
-    fn decoder(&mut self) -> Self {
-        *self
-    }
-}
-
-impl Encoder for Pieces {
-    type Item = Message;
-    type Error = Status;
-
-    fn encode(&mut self, message: Message, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        buffer.reserve(message.len_bytes());
-        message.pieces.into_iter().for_each(|piece| buffer.put(piece));
-        Ok(())
-    }
-}
-
-impl Decoder for Pieces {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
-        Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
     }
 }
 
@@ -324,24 +334,32 @@ impl Door {
         handshake: Option<OwnedSemaphorePermit>,
     ) -> Result<(), LinkError> {
         tcp.set_nodelay(true).map_err(cut)?;
+        let clock = &*self.serving.clock;
         let shaken = async {
-            let hello = LazyConfigAcceptor::new(Acceptor::default(), tcp).await.map_err(cut)?;
+            let socket = Socket::with_capacity(TLS_RECEIVE_BYTES, tcp);
+            let hello = LazyConfigAcceptor::new(Acceptor::default(), socket).await.map_err(cut)?;
+            let began = clock.monotonic();
             let joins = hello.client_hello().server_name() == Some(JOIN_NAME);
             let full = |_| cut("too many hosts want to join at once");
             let joiner = joins.then(|| self.joiners.try_acquire().map_err(full)).transpose()?;
             let config = if joins { &self.joining } else { &self.nodes };
             let stream = hello.into_stream(config.clone()).await.map_err(cut)?;
-            Ok::<_, LinkError>((stream, joiner))
+            Ok::<_, LinkError>((stream, joiner, RoundTrip::since(began, clock)))
         };
-        let (stream, joiner) = within(&*self.serving.clock, CONNECT_MAX, shaken).await?;
+        let (stream, joiner, round_trip) = within(clock, CONNECT_MAX, shaken).await?;
         drop(handshake);
         match joiner {
-            Some(_place) => self.join(stream).await,
-            None => self.serve(stream).await,
+            Some(_place) => self.join(stream, round_trip).await,
+            None => self.serve(stream, round_trip).await,
         }
     }
 
-    async fn serve(&self, stream: TlsStream<TcpStream>) -> Result<(), LinkError> {
+    async fn serve(
+        &self,
+        mut stream: TlsStream<Socket>,
+        round_trip: RoundTrip,
+    ) -> Result<(), LinkError> {
+        stream.get_mut().1.set_buffer_limit(Some(TLS_SEND_BYTES));
         let certificates = stream.get_ref().1.peer_certificates();
         let certificate = certificates.and_then(|chain| chain.first());
         let caller = certificate.and_then(|it| Caller::new(it, self.serving.roster.clone()));
@@ -351,11 +369,11 @@ impl Door {
             let service = service_of(request.uri()).and_then(Service::named);
             let answerer = service.ok_or(Refusal::NotServed);
             let answerer = answerer.and_then(|service| self.serving.answerer(&caller, service));
-            let answer = answerer.map(|answerer| move |call| answerer.clone().answer(call));
-            respond(request, MESSAGE_MAX_BYTES, answer)
+            let answer = answerer.map(|answerer| move |call| answerer.answer(call));
+            ready(Ok::<_, Infallible>(respond(request, MESSAGE_MAX_BYTES, answer)))
         });
-        let mut http = http2();
-        http.initial_stream_window_size(STREAM_WINDOW_BYTES)
+        let mut http = http2(round_trip);
+        http.initial_stream_window_size(round_trip.request_window_bytes())
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .max_frame_size(HTTP2_FRAME_BYTES)
             .max_concurrent_streams(calls)
@@ -367,20 +385,19 @@ impl Door {
         }
     }
 
-    async fn join(&self, stream: TlsStream<TcpStream>) -> Result<(), LinkError> {
+    async fn join(
+        &self,
+        stream: TlsStream<Socket>,
+        round_trip: RoundTrip,
+    ) -> Result<(), LinkError> {
         let server = self.serving.server.clone();
         let service = service_fn(move |request: Request<hyper::body::Incoming>| {
             let joins = service_of(request.uri()) == Some(JOIN);
             let join = if joins { server.joining() } else { Err(Refusal::NotServed) };
-            let answer = join.map(|join| {
-                move |call| {
-                    let join = join.clone();
-                    async move { join.join(call).await }
-                }
-            });
-            respond(request, JOIN_MESSAGE_MAX_BYTES, answer)
+            let answer = join.map(|join| move |call| async move { join.join(call).await });
+            ready(Ok::<_, Infallible>(respond(request, JOIN_MESSAGE_MAX_BYTES, answer)))
         });
-        let mut http = http2();
+        let mut http = http2(round_trip);
         http.initial_stream_window_size(JOIN_MESSAGE_MAX_BYTES as u32)
             .initial_connection_window_size(JOIN_MESSAGE_MAX_BYTES as u32)
             .max_concurrent_streams(1);
@@ -404,59 +421,60 @@ impl Door {
     }
 }
 
-fn http2() -> server::Builder<TokioExecutor> {
+fn http2(round_trip: RoundTrip) -> server::Builder<TokioExecutor> {
     let mut http = server::Builder::new(TokioExecutor::new());
     http.timer(TokioTimer::new())
         .keep_alive_interval(KEEP_ALIVE)
-        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT);
+        .keep_alive_timeout(round_trip.ping_timeout());
     http
 }
 
 /// Has `answer` answer the call that `request` begins, unless it is refused.
-async fn respond<A, F>(
+fn respond<F: Future<Output = ()> + Send + 'static>(
     request: Request<hyper::body::Incoming>,
     message_max_bytes: usize,
-    answer: Result<A, Refusal>,
-) -> Result<Response<Body>, Infallible>
-where
-    A: Fn(Box<dyn Call>) -> F + Send,
-    F: Future<Output = ()> + Send + 'static,
-{
-    let mut grpc = Grpc::new(Pieces).max_decoding_message_size(message_max_bytes);
-    let refusal = match answer {
-        Ok(answer) => return Ok(grpc.streaming(Answers(answer), request).await),
-        Err(refusal) => refusal,
-    };
-    let code = match refusal {
-        Refusal::Banned => Code::PermissionDenied,
-        Refusal::Outdated => Code::Unauthenticated,
-        Refusal::NotServed => Code::Unimplemented,
-    };
-    Ok(Status::new(code, refusal.to_string()).into_http())
+    answer: Result<impl FnOnce(Box<dyn Call>) -> F, Refusal>,
+) -> Response<MessageBody> {
+    let mut response = Response::new(MessageBody::default());
+    response.headers_mut().insert(header::CONTENT_TYPE, CONTENT_TYPE);
+    match answer {
+        Ok(answer) => {
+            let (outgoing, messages) = mpsc::channel(1);
+            let reader = MessageReader::request(request.into_body(), message_max_bytes);
+            let call = GrpcCall { outgoing: Some(outgoing), incoming: Incoming::Open(reader) };
+            let mut answering = JoinSet::new();
+            answering.spawn(answer(Box::new(call)));
+            *response.body_mut() = MessageBody::response(messages, answering);
+        }
+        Err(refusal) => _ = response.headers_mut().insert(STATUS, status_of(refusal)),
+    }
+    response
 }
 
-/// Answers one call.
-struct Answers<A>(A);
+#[cfg(test)]
+mod tests {
+    use tonic::Code;
 
-impl<A, F> StreamingService<Bytes> for Answers<A>
-where
-    A: Fn(Box<dyn Call>) -> F + Send,
-    F: Future<Output = ()> + Send + 'static,
-{
-    type Response = Message;
-    type ResponseStream = BoxStream<'static, Result<Message, Status>>;
-    type Future = Ready<Result<tonic::Response<Self::ResponseStream>, Status>>;
+    use super::*;
 
-    fn call(&mut self, request: tonic::Request<Streaming<Bytes>>) -> Self::Future {
-        let (outgoing, mut messages) = mpsc::channel(1);
-        let incoming = Incoming::Open(request.into_inner());
-        let mut task = JoinSet::new();
-        task.spawn(self.0(Box::new(GrpcCall { outgoing: Some(outgoing), incoming })));
-        let answers = stream::poll_fn(move |context| {
-            // hyper drops the answers when the peer has dropped the call, and the task goes with them.
-            let _task = &task;
-            messages.poll_recv(context).map(|message| message.map(Ok))
-        });
-        ready(Ok(tonic::Response::new(Box::pin(answers))))
+    #[test]
+    fn refusals_keep_the_codes_of_version_0_3() {
+        for (refusal, code) in [
+            (Refusal::Banned, Code::PermissionDenied),
+            (Refusal::Outdated, Code::Unauthenticated),
+            (Refusal::NotServed, Code::Unimplemented),
+        ] {
+            assert_eq!(Code::from_bytes(status_of(refusal).as_bytes()), code);
+        }
+    }
+
+    #[test]
+    fn only_a_slow_line_gets_a_larger_window_and_a_longer_timeout() {
+        let near = RoundTrip(Duration::from_millis(2));
+        assert_eq!(near.request_window_bytes(), 2 << 20);
+        assert!(near.ping_timeout() < Duration::from_millis(3100));
+        let far = RoundTrip(Duration::from_millis(500));
+        assert_eq!(far.request_window_bytes(), 8 << 20);
+        assert_eq!(far.ping_timeout(), Duration::from_secs(7));
     }
 }

@@ -21,6 +21,7 @@ mod limits;
 mod link;
 mod listen;
 mod local;
+mod pieces;
 mod quic;
 mod remote;
 mod roster;
@@ -46,6 +47,7 @@ pub use limits::{Deadlines, ServeLimits};
 pub use link::{Call, Link, LinkError, Message, Refusal};
 pub use listen::Listener;
 pub use local::LocalTransport;
+pub use pieces::Pieces;
 pub use remote::RemoteTransport;
 pub use roster::Members;
 pub use routes::{RouteTable, Routes};
@@ -58,7 +60,7 @@ pub use shards::{
 };
 pub use tls::Tls;
 
-/// The way to `service` of `node`, which must prove to be that one, on a connection of its own. Nothing is connected before
+/// The way to `service` of `node`, which must prove to be that one, on connections of its own. Nothing is connected before
 /// the first call.
 pub fn link(
     address: NodeAddress,

@@ -24,11 +24,29 @@ pub(crate) const PAGE_MAX: usize = 4096;
 /// Shards in one slice of a scrub.
 pub(crate) const SLICE_MAX: usize = 4096;
 
-/// What a sender may be ahead of the receiver in one call: a message, and what is on its way meanwhile.
-pub(crate) const STREAM_WINDOW_BYTES: u32 = 2 << 20;
-/// Longest frame of HTTP/2. Measured: with the usual 16 KiB each costs a system call.
-pub(crate) const HTTP2_FRAME_BYTES: u32 = 256 << 10;
-/// The same for all calls of a connection: as much as there can be, so that each is bounded by itself and one that
+/// A shard or a read of this size is bulk: it travels apart from the short calls.
+pub(crate) const BULK_MIN_BYTES: usize = 4 * FRAME_BYTES;
+/// Connections for bulk to one node. Each encrypts on one core at a time, and has its own congestion window.
+pub(crate) const BULK_CONNECTIONS: usize = 4;
+/// A shorter piece of a message is copied next to its neighbours.
+pub(crate) const PIECE_MIN_BYTES: usize = 32 << 10;
+
+/// What a caller may be ahead of the server in one call: a message, and what is on its way meanwhile. No budget counts
+/// these bytes, and a commit waits until the drive has written them, so only a slow line gets more.
+pub(crate) const REQUEST_WINDOW_BYTES: u32 = 2 << 20;
+/// Over gRPC that window grows with the round trip, so that one call can carry this many bytes a second.
+pub(crate) const CALL_BYTES_PER_SECOND: u32 = 16 << 20;
+/// What a server may be ahead of the caller, who has made room for the answer: a large read takes one round trip. Also
+/// the largest window of a request.
+pub(crate) const RESPONSE_WINDOW_BYTES: u32 = 8 << 20;
+/// Longest frame of HTTP/2: four frames of a shard and the head of their message. Measured: with the usual 16 KiB each
+/// costs a system call.
+pub(crate) const HTTP2_FRAME_BYTES: u32 = 260 << 10;
+/// Encrypted bytes that may wait for a TCP socket: a frame of HTTP/2 leaves in one system call.
+pub(crate) const TLS_SEND_BYTES: usize = HTTP2_FRAME_BYTES as usize + 1024;
+/// Bytes that one system call reads from a TCP socket. rustls alone reads 4 to 18 KiB.
+pub(crate) const TLS_RECEIVE_BYTES: usize = 64 << 10;
+/// The window for all calls of a connection: as much as there can be, so that each is bounded by itself and one that
 /// nobody reads holds up no other.
 pub(crate) const CONNECTION_WINDOW_BYTES: u32 = i32::MAX as u32;
 
@@ -38,6 +56,11 @@ pub(crate) const CONNECT_MAX: Duration = Duration::from_secs(3);
 pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(2);
 /// A connection whose ping is not answered for so long is dead: with [`KEEP_ALIVE`], a lost node is noticed in 5 s.
 pub(crate) const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Over TCP that timeout grows by this many round trips. A ping waits behind up to two frames of HTTP/2, and slow start
+/// needs six round trips for them.
+pub(crate) const KEEP_ALIVE_ROUND_TRIPS: u32 = 8;
+/// Windows and timeouts follow the round trip up to this one.
+pub(crate) const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 
 /// Whether a peer still belongs to the cluster is asked that often, even if it begins no call.
 pub(crate) const ADMISSION_EVERY: Duration = Duration::from_secs(2);
@@ -77,6 +100,7 @@ pub(crate) const DATAGRAM_MAX_BYTES: u16 = 6400;
 pub(crate) const SOCKET_BUFFER_BYTES: usize = 16 << 20;
 
 const _: () = assert!(MESSAGE_FRAMES * (FRAME_BYTES + 32) < MESSAGE_MAX_BYTES);
+const _: () = assert!(READ_FRAMES as usize * (FRAME_BYTES + 32) < RESPONSE_WINDOW_BYTES as usize);
 const _: () = assert!(3 * BUNDLE_BYTES < MESSAGE_MAX_BYTES);
 const _: () = assert!(PAGE_MAX * 96 < MESSAGE_MAX_BYTES);
 const _: () =
@@ -116,7 +140,7 @@ pub struct ServeLimits {
     pub calls_per_peer: u32,
     /// Bytes that are on their way between drives and peers.
     pub bytes_under_way: usize,
-    /// A peer that neither begins what it called for nor takes what it is sent for so long has lost its call.
+    /// A call ends when its peer neither begins it nor takes what it is sent, or its drive accepts no frames, for so long.
     pub stalled: Duration,
 }
 

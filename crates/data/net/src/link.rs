@@ -6,9 +6,11 @@
 //! lost packet and costs less when packets may be large. Both use one TLS configuration. A certificate names its node, and
 //! a caller accepts only the node that it dialled, so taking over an address gains nothing.
 //!
-//! Each service of a node has its own connections and limits, so consensus never waits behind shards.
+//! Each service of a node has its own connections and limits, so consensus never waits behind shards. Within a service,
+//! bulk has further connections, so a short call never waits behind it.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,13 +18,19 @@ use futures::future::{BoxFuture, FutureExt, Shared};
 use parking_lot::Mutex;
 use runtime::Clock;
 
-use crate::limits::CONNECT_MAX;
+use crate::limits::{BULK_CONNECTIONS, CONNECT_MAX};
+use crate::pieces::Pieces;
 
 /// The way to one node.
 #[async_trait::async_trait]
 pub trait Link: Send + Sync + 'static {
     /// Begins a call on the connection that is there, or on a new one.
     async fn open(&self) -> Result<Box<dyn Call>, LinkError>;
+
+    /// Begins a call that moves many bytes, on another connection than those of [`Link::open`].
+    async fn open_bulk(&self) -> Result<Box<dyn Call>, LinkError> {
+        self.open().await
+    }
 }
 
 /// One call: messages both ways, each whole and in order, bounded in size. A sender waits when the receiver does not
@@ -38,6 +46,11 @@ pub trait Call: Send {
 
     /// The next message of the other side; `None` when it has ended.
     async fn receive(&mut self) -> Result<Option<Bytes>, LinkError>;
+
+    /// Like [`Call::receive`], but leaves the message in the buffers in which it arrived.
+    async fn receive_pieces(&mut self) -> Result<Option<Pieces>, LinkError> {
+        Ok(self.receive().await?.map(Pieces::from))
+    }
 }
 
 /// A message in pieces, so that payloads need not be copied side by side.
@@ -121,8 +134,45 @@ pub(crate) trait Dial: Send + Sync + 'static {
     fn is_open(connection: &Self::Connection) -> bool;
 }
 
-/// The connection to one node: made when it is needed, shared by all calls, and made anew after it broke.
-pub(crate) struct Reused<D: Dial> {
+/// The connections to one service of a node: one for short calls, and several that bulk uses in turn.
+pub(crate) struct Connections<D: Dial> {
+    short: Reused<D>,
+    bulk: [Reused<D>; BULK_CONNECTIONS],
+    bulk_calls: AtomicUsize,
+}
+
+impl<D: Dial> Connections<D> {
+    pub(crate) fn new(dial: D, clock: Arc<dyn Clock>) -> Self {
+        let dial = Arc::new(dial);
+        let reused = || Reused::new(dial.clone(), clock.clone());
+        let bulk = std::array::from_fn(|_| reused());
+        Self { short: reused(), bulk, bulk_calls: AtomicUsize::new(0) }
+    }
+
+    /// The connection for short calls.
+    pub(crate) async fn short(&self) -> Result<D::Connection, LinkError> {
+        self.short.get().await
+    }
+
+    /// The next connection for bulk, or the one for short calls if only that can be made.
+    pub(crate) async fn bulk(&self) -> Result<D::Connection, LinkError> {
+        let turn = self.bulk_calls.fetch_add(1, Ordering::Relaxed) % BULK_CONNECTIONS;
+        let attempt = self.bulk[turn].attempt();
+        if let Some(Ok(connection)) = attempt.result.peek() {
+            return Ok(connection.clone());
+        }
+        // All handshakes run at once, so that the next calls do not wait for one each.
+        for other in &self.bulk {
+            other.attempt();
+        }
+        // Only this connection says whether the node answers: it is in constant use, so its last failure is recent.
+        let short = self.short.get().await?;
+        Ok(attempt.result.await.unwrap_or(short))
+    }
+}
+
+/// One connection: made when it is needed, shared by calls, and made again after it broke.
+struct Reused<D: Dial> {
     dial: Arc<D>,
     clock: Arc<dyn Clock>,
     last: Mutex<Option<Attempt<D::Connection>>>,
@@ -137,13 +187,13 @@ struct Attempt<C: Clone> {
 }
 
 impl<D: Dial> Reused<D> {
-    pub(crate) fn new(dial: D, clock: Arc<dyn Clock>) -> Self {
-        Self { dial: Arc::new(dial), clock, last: Mutex::default() }
+    fn new(dial: Arc<D>, clock: Arc<dyn Clock>) -> Self {
+        Self { dial, clock, last: Mutex::default() }
     }
 
     /// A connection on which calls can begin. Of a node that did not answer the last time, it says so at once, and
     /// tries again meanwhile.
-    pub(crate) async fn get(&self) -> Result<D::Connection, LinkError> {
+    async fn get(&self) -> Result<D::Connection, LinkError> {
         let attempt = self.attempt();
         match attempt.result.peek() {
             Some(result) => result.clone(),
@@ -173,7 +223,7 @@ impl<D: Dial> Reused<D> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+    use std::sync::atomic::AtomicBool;
 
     use runtime::SimClock;
 
@@ -207,7 +257,7 @@ mod tests {
     #[tokio::test]
     async fn a_connection_is_shared_until_it_breaks() {
         let node = Arc::new(Node::default());
-        let reused = Reused::new(ToNode(node.clone()), Arc::new(SimClock::default()));
+        let reused = Reused::new(Arc::new(ToNode(node.clone())), Arc::new(SimClock::default()));
         let (first, second) = tokio::join!(reused.get(), reused.get());
         let first = first.expect("connected");
         assert!(Arc::ptr_eq(&first, &second.expect("connected")));
@@ -218,11 +268,45 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn bulk_takes_turns_on_connections_of_its_own() {
+        let node = Arc::new(Node::default());
+        let connections = Connections::new(ToNode(node.clone()), Arc::new(SimClock::default()));
+        let mut used = vec![connections.short().await.expect("connected")];
+        assert_eq!(node.dialed.load(Ordering::Relaxed), 1);
+        for _ in 0..BULK_CONNECTIONS {
+            let next = connections.bulk().await.expect("connected");
+            assert!(!used.iter().any(|earlier| Arc::ptr_eq(earlier, &next)));
+            used.push(next);
+        }
+        assert!(Arc::ptr_eq(&used[1], &connections.bulk().await.expect("connected")));
+        assert_eq!(node.dialed.load(Ordering::Relaxed), 1 + BULK_CONNECTIONS);
+    }
+
+    #[tokio::test]
+    async fn bulk_reaches_a_node_whenever_short_calls_do() {
+        let node = Arc::new(Node::default());
+        let clock = Arc::new(SimClock::default());
+        let connections = Connections::new(ToNode(node.clone()), clock.clone());
+        let short = connections.short().await.expect("connected");
+        node.hangs.store(true, Ordering::Relaxed);
+        let (bulk, ()) = tokio::join!(connections.bulk(), async {
+            while node.dialed.load(Ordering::Relaxed) <= BULK_CONNECTIONS {
+                tokio::task::yield_now().await;
+            }
+            clock.advance(CONNECT_MAX);
+            tokio::task::yield_now().await;
+        });
+        assert!(Arc::ptr_eq(&short, &bulk.expect("the connection for short calls")));
+        node.hangs.store(false, Ordering::Relaxed);
+        assert!(!Arc::ptr_eq(&short, &connections.bulk().await.expect("no stale failure")));
+    }
+
+    #[tokio::test]
     async fn nobody_waits_twice_for_a_node_that_is_silent() {
         let node = Arc::new(Node::default());
         node.hangs.store(true, Ordering::Relaxed);
         let clock = Arc::new(SimClock::default());
-        let reused = Arc::new(Reused::new(ToNode(node.clone()), clock.clone()));
+        let reused = Arc::new(Reused::new(Arc::new(ToNode(node.clone())), clock.clone()));
         let waiting = reused.clone();
         let waiting = tokio::spawn(async move { waiting.get().await });
         while node.dialed.load(Ordering::Relaxed) == 0 {

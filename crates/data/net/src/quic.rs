@@ -26,9 +26,12 @@ use crate::address::NodeAddress;
 use crate::identity::{IdentityError, unusable};
 use crate::limits::{
     CONNECT_MAX, CONNECTION_WINDOW_BYTES, DATAGRAM_MAX_BYTES, HANDSHAKES_MAX, KEEP_ALIVE,
-    KEEP_ALIVE_TIMEOUT, MESSAGE_MAX_BYTES, SOCKET_BUFFER_BYTES, STREAM_WINDOW_BYTES,
+    KEEP_ALIVE_TIMEOUT, MESSAGE_MAX_BYTES, REQUEST_WINDOW_BYTES, RESPONSE_WINDOW_BYTES,
+    SOCKET_BUFFER_BYTES,
 };
-use crate::link::{Call, Dial, Link, LinkError, Message, Refusal, Reused, cut, unreached, within};
+use crate::link::{
+    Call, Connections, Dial, Link, LinkError, Message, Refusal, cut, unreached, within,
+};
 use crate::listen::Serving;
 use crate::roster::Caller;
 use crate::serve::{Answerer, Server};
@@ -43,7 +46,7 @@ const OUTDATED: VarInt = VarInt::from_u32(4);
 
 /// The way to one node over QUIC.
 pub(crate) struct QuicLink {
-    connection: Reused<Dialer>,
+    connections: Connections<Dialer>,
 }
 
 impl QuicLink {
@@ -57,9 +60,9 @@ impl QuicLink {
         config.alpn_protocols = vec![service.name().into()];
         let config = QuicClientConfig::try_from(config).map_err(unusable)?;
         let mut config = ClientConfig::new(Arc::new(config));
-        config.transport_config(Arc::new(transport(0)));
+        config.transport_config(Arc::new(transport(0, RESPONSE_WINDOW_BYTES)));
         let dialer = Dialer { address, name, config, clock: clock.clone() };
-        Ok(Self { connection: Reused::new(dialer, clock) })
+        Ok(Self { connections: Connections::new(dialer, clock) })
     }
 }
 
@@ -102,10 +105,17 @@ impl Dial for Dialer {
 #[async_trait::async_trait]
 impl Link for QuicLink {
     async fn open(&self) -> Result<Box<dyn Call>, LinkError> {
-        let connection = self.connection.get().await?;
-        let (outgoing, incoming) = connection.open_bi().await.map_err(unreached)?;
-        Ok(Box::new(QuicCall { outgoing, incoming }))
+        begin(&self.connections.short().await?).await
     }
+
+    async fn open_bulk(&self) -> Result<Box<dyn Call>, LinkError> {
+        begin(&self.connections.bulk().await?).await
+    }
+}
+
+async fn begin(connection: &Connection) -> Result<Box<dyn Call>, LinkError> {
+    let (outgoing, incoming) = connection.open_bi().await.map_err(unreached)?;
+    Ok(Box::new(QuicCall { outgoing, incoming }))
 }
 
 /// Either end of a call. Dropping it finishes one stream and stops the other.
@@ -178,8 +188,8 @@ fn ended(code: VarInt) -> LinkError {
     }
 }
 
-/// How both sides transport; the other one may begin so many calls.
-fn transport(calls: u32) -> TransportConfig {
+/// How both sides transport; the other one may begin so many calls, and be `window_bytes` ahead in each.
+fn transport(calls: u32, window_bytes: u32) -> TransportConfig {
     let mut mtu = MtuDiscoveryConfig::default();
     mtu.upper_bound(DATAGRAM_MAX_BYTES);
     // Ten packets, as usual, but of our size: the default is less than two of them, and then a probe for the longest
@@ -191,7 +201,7 @@ fn transport(calls: u32) -> TransportConfig {
     config
         .max_concurrent_bidi_streams(calls.into())
         .max_concurrent_uni_streams(VarInt::from_u32(0))
-        .stream_receive_window(STREAM_WINDOW_BYTES.into())
+        .stream_receive_window(window_bytes.into())
         .receive_window(CONNECTION_WINDOW_BYTES.into())
         .keep_alive_interval(Some(KEEP_ALIVE))
         .max_idle_timeout(silence.try_into().ok())
@@ -216,7 +226,8 @@ pub(crate) fn listen(address: SocketAddr, tls: &Tls, server: &Server) -> io::Res
     config.alpn_protocols = Service::names().map(Into::into).collect();
     let config = QuicServerConfig::try_from(config).map_err(io::Error::other)?;
     let mut config = ServerConfig::with_crypto(Arc::new(config));
-    config.transport_config(Arc::new(transport(server.limits().calls_per_peer)));
+    let calls = server.limits().calls_per_peer;
+    config.transport_config(Arc::new(transport(calls, REQUEST_WINDOW_BYTES)));
     endpoint(address, Some(config))
 }
 

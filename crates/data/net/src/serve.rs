@@ -86,7 +86,6 @@ impl Server {
 }
 
 /// Answers one call of one peer.
-#[derive(Clone)]
 pub(crate) struct Answerer {
     peer: NodeId,
     answer: Arc<dyn Answer>,

@@ -23,8 +23,8 @@ use rustls::sign::CertifiedKey;
 use rustls::time_provider::TimeProvider;
 use rustls::version::TLS13;
 use rustls::{
-    CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, DistinguishedName, Error,
-    RootCertStore, ServerConfig, SignatureScheme, WantsVerifier,
+    CertificateError, CipherSuite, ClientConfig, ConfigBuilder, DigitallySignedStruct,
+    DistinguishedName, Error, RootCertStore, ServerConfig, SignatureScheme, WantsVerifier,
 };
 use types::NodeId;
 
@@ -54,8 +54,7 @@ impl Tls {
     pub(crate) fn new(identity: &Identity, clock: Arc<dyn Clock>) -> Result<Self, IdentityError> {
         let roots = Arc::new(identity.roots()?);
         let own = Arc::new(Own(RwLock::new(Arc::new(identity.certified_key()?))));
-        // Given by hand: a default for the whole process would be global state.
-        let provider = Arc::new(aws_lc_rs::default_provider());
+        let provider = provider();
         let roster = Arc::new(Roster::new(clock.clone(), identity.validity()));
         let time = Arc::new(ByClock(clock));
         let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());
@@ -65,7 +64,9 @@ impl Tls {
             builder.with_protocol_versions(&[&TLS13]).map_err(unusable)
         };
         let server = builder()?.with_client_cert_verifier(verifier);
-        let server = unresumed(server.with_cert_resolver(own.clone()));
+        let mut server = unresumed(server.with_cert_resolver(own.clone()));
+        // A node of version 0.3 asks for AES-256 first.
+        server.ignore_client_order = true;
         let joining = builder()?.with_no_client_auth();
         let joining = unresumed(joining.with_cert_resolver(own.clone()));
         let library = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider.clone());
@@ -118,13 +119,21 @@ pub(crate) fn joiner(
     authority: Option<Fingerprint>,
     clock: Arc<dyn Clock>,
 ) -> Result<ClientConfig, IdentityError> {
-    let provider = Arc::new(aws_lc_rs::default_provider());
+    let provider = provider();
     let builder = client(&provider, Arc::new(ByClock(clock)))?;
     let verifier = Arc::new(AnyNode { authority, provider });
     let mut config =
         builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth();
     config.resumption = Resumption::disabled();
     Ok(config)
+}
+
+/// Prefers AES-128, which takes 10 rounds instead of 14 and is as strong as the certificates' P-256. Passed by hand: a
+/// default for the whole process would be global state.
+fn provider() -> Arc<CryptoProvider> {
+    let mut provider = aws_lc_rs::default_provider();
+    provider.cipher_suites.sort_by_key(|it| it.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
+    Arc::new(provider)
 }
 
 fn client(

@@ -19,7 +19,7 @@ use runtime::disk::SimDisk;
 use runtime::{Clock, RealClock, Runtime};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
-use rustls::{ClientConfig, RootCertStore};
+use rustls::{CipherSuite, ClientConfig, RootCertStore};
 use shards::{DRIVE_VERSION, Identity, Store, StoreOptions};
 use tokio::io::AsyncReadExt;
 use types::limits::FRAME_BYTES;
@@ -46,6 +46,7 @@ struct Pair {
     data: Tls,
     /// Of the data node.
     pem: String,
+    limits: ServeLimits,
 }
 
 impl Pair {
@@ -54,7 +55,8 @@ impl Pair {
         let data = authority.issue(DATA, DAY, clock().now()).expect("issued");
         let pem = data.to_pem().to_string();
         let data = data.tls(clock()).expect("usable");
-        Self { transport, gateway: tls(&authority, GATEWAY), data, pem }
+        let limits = ServeLimits::default();
+        Self { transport, gateway: tls(&authority, GATEWAY), data, pem, limits }
     }
 
     async fn serve(&self, carrier: Arc<dyn ShardTransport>) -> Listener {
@@ -63,7 +65,7 @@ impl Pair {
 
     /// The port may still be held by a listener that was just dropped.
     async fn serve_at(&self, port: u16, carrier: Arc<dyn ShardTransport>) -> Listener {
-        let limits = ServeLimits::default();
+        let limits = self.limits;
         let shards = Arc::new(ShardServer::new(carrier, clock(), limits));
         let server = Server::new(limits, Arc::new(|_| true)).with(Service::Shards, shards);
         let server = Arc::new(server);
@@ -231,6 +233,8 @@ async fn who_shows_no_certificate_is_refused(transport: Transport) {
             let tcp = tokio::net::TcpStream::connect(listener.address()).await.expect("connected");
             let name = name.try_into().expect("a name");
             let mut stream = tls.connect(name, tcp).await.expect("the client's half of it");
+            let suite = stream.get_ref().1.negotiated_cipher_suite().map(|it| it.suite());
+            assert_eq!(suite, Some(CipherSuite::TLS13_AES_128_GCM_SHA256));
             let refused = stream.read(&mut [0; 64]).await.expect_err("an alert").to_string();
             assert!(refused.contains("CertificateRequired"), "{refused}");
         }
@@ -250,9 +254,12 @@ async fn who_shows_no_certificate_is_refused(transport: Transport) {
 }
 
 async fn every_method_fails(carrier: &dyn ShardTransport) {
-    let (small, header, away) = (header(2, 1), header(1, 2), ShardError::Away(DRIVE));
+    let away = ShardError::Away(DRIVE);
+    for frames in [1, 2] {
+        assert_eq!(write_whole(carrier, DRIVE, header(2, frames)).await, Err(away.clone()));
+    }
+    let header = header(1, 16);
     assert_eq!(carrier.create(DRIVE, header).await.err(), Some(away.clone()));
-    assert_eq!(write_whole(carrier, DRIVE, small).await, Err(away.clone()));
     assert_eq!(carrier.read(DRIVE, header.id, 0, 1).await, Err(away.clone()));
     assert_eq!(carrier.header(DRIVE, header.id).await, Err(away.clone()));
     assert_eq!(carrier.delete(DRIVE, header.id).await, Err(away.clone()));
@@ -388,6 +395,57 @@ async fn a_refusal_on_the_way_arrives(transport: Transport) {
     assert!(committed == full || written == full, "{written:?} {committed:?}");
 }
 
+async fn a_small_shard_is_sent_before_its_creation_is_acknowledged(transport: Transport) {
+    let pair = Pair::new(transport);
+    let listener = pair.serve(Arc::new(Probe::new(Mode::Silent))).await;
+    let carrier = pair.carrier(listener.address().port(), Deadlines::default());
+    let header = header(1, 15);
+    let mut writer = carrier.create(DRIVE, header).await.expect("no answer is needed");
+    writer.write(frames(&header, 0..15)).await.expect("no answer is needed");
+}
+
+async fn a_refused_creation_is_reported_while_the_caller_has_all_frames(transport: Transport) {
+    let pair = Pair::new(transport);
+    let listener = pair.serve(store()).await;
+    let carrier = pair.carrier(listener.address().port(), Deadlines::default());
+    let misuse = Err(ShardError::Misuse(header(1, 0).id));
+    let unsound = |frames| ShardHeader { data_shards: 0, ..header(1, frames) };
+    assert_eq!(carrier.create(DRIVE, unsound(16)).await.map(drop), misuse);
+    for count in [2, 15] {
+        let header = unsound(count);
+        assert_eq!(write_whole(&carrier, DRIVE, header).await, misuse);
+        let mut writer = carrier.create(DRIVE, header).await.expect("sent");
+        assert_eq!(writer.write(frames(&header, 0..1)).await, misuse);
+    }
+}
+
+async fn a_hanging_drive_does_not_keep_the_senders_buffers(transport: Transport) {
+    let mut pair = Pair::new(transport);
+    pair.limits.stalled = Duration::from_millis(500);
+    let listener = pair.serve(Arc::new(Probe::new(Mode::Stuck))).await;
+    let deadlines = Deadlines { transfer: Duration::from_millis(100), ..Deadlines::default() };
+    let carrier = pair.carrier(listener.address().port(), deadlines);
+    let (held, released) = tokio::sync::oneshot::channel();
+    let payload = Bytes::from_owner(Buffer { memory: vec![7; FRAME_BYTES], _held: held });
+    let mut writer = carrier.create(DRIVE, header(1, 256)).await.expect("begun");
+    let written = writer.write(vec![Frame { payload, checksum: 0 }; 256]).await;
+    assert_eq!(written, Err(ShardError::Away(DRIVE)));
+    drop(writer);
+    assert!(runtime::timeout(&*clock(), Duration::from_secs(20), released).await.is_some());
+}
+
+/// Closes a channel when it is freed.
+struct Buffer {
+    memory: Vec<u8>,
+    _held: tokio::sync::oneshot::Sender<()>,
+}
+
+impl AsRef<[u8]> for Buffer {
+    fn as_ref(&self) -> &[u8] {
+        &self.memory
+    }
+}
+
 macro_rules! over {
     ($name:ident, $transport:expr, [$($test:ident),* $(,)?]) => {
         mod $name {
@@ -421,4 +479,7 @@ over_each!([
     a_dropped_call_is_dropped_there_too,
     dropped_reads_leave_the_connection_alone,
     a_refusal_on_the_way_arrives,
+    a_small_shard_is_sent_before_its_creation_is_acknowledged,
+    a_refused_creation_is_reported_while_the_caller_has_all_frames,
+    a_hanging_drive_does_not_keep_the_senders_buffers,
 ]);
