@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use erasure::BlobShape;
-use kv::{Entry, KvError};
+use kv::{Cursor, Entry, KvError};
 use net::{ShardHeader, ShardId};
 use object_records::blob::{self, Blob};
 use object_records::garbage::{self, Candidate, Garbage};
