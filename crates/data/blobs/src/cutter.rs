@@ -24,7 +24,7 @@ use crate::BodyStream;
 use crate::digest::Hasher;
 use crate::error::BodyError;
 
-/// Bytes of a body in its first batch, and in every batch while many bodies share the budget. A batch ends with a whole buffer.
+/// Bytes of a large body in its first batch, and in every batch while many bodies share the budget. A batch ends with a whole buffer.
 const BATCH_MIN_BYTES: u64 = 1 << 20;
 /// Batches grow to this many stripes: each drive then writes 1 MiB at once.
 const BATCH_MAX_STRIPES: u64 = 16;
@@ -201,10 +201,12 @@ impl<'a> Cutter<'a> {
     /// Stripes that the next batch should have. Larger batches save thread hops and disk requests, so they double until two of them
     /// fill this body's share of the spare memory.
     fn batch_stripes(&self) -> u64 {
-        let least = BATCH_MIN_BYTES.div_ceil(self.shape.stripe_bytes());
+        // Small shards stay in memory anyway. In one batch they reach another node in one round trip, and a drive that refuses
+        // its shard only at the commit can still be replaced.
         if !has_files(self.shape) {
-            return least;
+            return self.shape.stripes();
         }
+        let least = BATCH_MIN_BYTES.div_ceil(self.shape.stripe_bytes());
         let share =
             self.store.budget.slab_share_bytes() / self.store.cutters.load(Ordering::Relaxed);
         let affordable = (share / (2 * self.allowance.stripe_bytes)) as u64;

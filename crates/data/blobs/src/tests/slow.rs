@@ -105,7 +105,7 @@ async fn drives_that_never_answer_end_in_an_error() {
 
 #[tokio::test]
 async fn a_straggling_writer_is_left_behind_after_the_grace() {
-    let bytes = pattern(3_000_000);
+    let bytes = pattern(5_000_000);
     let hangs = [
         Faults { hang_at_write: Some(0), ..Faults::default() },
         Faults { hang_at_write: Some(2), ..Faults::default() },

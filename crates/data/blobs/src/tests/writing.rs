@@ -51,6 +51,18 @@ async fn a_failing_drive_is_replaced_while_its_bytes_are_at_hand() {
 }
 
 #[tokio::test]
+async fn a_drive_that_refuses_a_small_shard_at_its_commit_is_replaced() {
+    let bytes = pattern(3_000_000);
+    let bench = Bench::new("3+2", 6);
+    let healthy = bench.write(&bytes).await.expect("healthy drives");
+    bench.drives.set(healthy.copies[0].drive, Faults { fail_at_commit: true, ..Faults::default() });
+    for _ in 0..3 {
+        let blob = bench.write(&bytes).await.expect("five drives are left");
+        assert_eq!(blob.missing, Vec::<u8>::new());
+    }
+}
+
+#[tokio::test]
 async fn without_a_spare_one_failure_is_recorded_as_missing() {
     for len in LENGTHS {
         let bytes = pattern(len);
