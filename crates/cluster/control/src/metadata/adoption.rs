@@ -56,6 +56,8 @@ struct SearchState {
     absent: Vec<String>,
     /// After a recovery: the operator has not said yet that all machines have joined.
     awaits_joining: bool,
+    /// Set while this process lacks the newest layout. It would take the shards on a drive that has just joined for lost.
+    is_layout_stale: bool,
 }
 
 impl ShardSearch {
@@ -113,10 +115,20 @@ impl ShardSearch {
         progress: &crate::operation::Progress,
     ) -> Result<(), MetadataError> {
         let clock = &self.runtime.clock;
-        let (until, mut said) = (clock.monotonic() + STRAGGLERS, String::new());
+        let until = clock.monotonic() + STRAGGLERS;
+        let mut catching_up_until = None;
+        let mut said = String::new();
         loop {
             let state = self.state().await?;
-            let Some(problem) = state.problem() else { return Ok(()) };
+            let Some(problem) = state.problem() else {
+                // The caller judges blobs next, and the worker may not have seen the end yet.
+                let limit = *catching_up_until.get_or_insert(clock.monotonic() + STRAGGLERS);
+                if !self.is_behind(&state) || clock.monotonic() >= limit {
+                    return Ok(());
+                }
+                clock.sleep(LOOK).await;
+                continue;
+            };
             if problem != said {
                 progress(&problem);
                 said = problem;
@@ -149,7 +161,14 @@ impl ShardSearch {
 
     /// Why the search has not ended, if it has not.
     pub(super) async fn obstacle(&self) -> Result<Option<String>, MetadataError> {
-        Ok(self.state().await?.problem())
+        const BEHIND: &str = "this machine has not seen the end of the search for shards yet";
+        let state = self.state().await?;
+        Ok(state.problem().or_else(|| self.is_behind(&state).then(|| BEHIND.to_owned())))
+    }
+
+    /// Whether the engine still works as before the end of the search.
+    fn is_behind(&self, state: &SearchState) -> bool {
+        state.is_layout_stale || self.engine.is_adopting()
     }
 
     async fn state(&self) -> Result<SearchState, MetadataError> {
@@ -165,8 +184,10 @@ impl ShardSearch {
             }
         }
         // Read after the search's record: a machine adds its drives before it reports that it has started.
-        let mut drives =
-            read_layout(&*self.kv).await?.map(|(layout, _)| layout.drives).unwrap_or_default();
+        let layout = read_layout(&*self.kv).await?.map(|(layout, _)| layout);
+        state.is_layout_stale =
+            layout.as_ref().is_some_and(|it| it.epoch > self.engine.layout().epoch);
+        let mut drives = layout.map(|layout| layout.drives).unwrap_or_default();
         drives.retain(|drive| {
             drive.state != DriveRole::Out && !adoption.searched.contains(&drive.id)
         });
@@ -247,8 +268,14 @@ struct SearchWorker {
 impl SearchWorker {
     async fn work(&mut self) -> anyhow::Result<Progress> {
         let (search, node) = (&self.search, self.node);
-        let SearchState { keeps_orphans, adoption, present, absent, awaits_joining } =
-            search.state().await?;
+        let SearchState {
+            keeps_orphans,
+            adoption,
+            present,
+            absent,
+            awaits_joining,
+            is_layout_stale,
+        } = search.state().await?;
         self.is_unreconciled.store(keeps_orphans, Ordering::Relaxed);
         if !keeps_orphans && std::mem::take(&mut self.may_have_note) {
             let disk = search.disk.clone();
@@ -258,7 +285,8 @@ impl SearchWorker {
         }
         let is_patient = keeps_orphans && search.runtime.clock.monotonic() < self.waits_until;
         let may_find_more = awaits_joining || (!absent.is_empty() && is_patient);
-        search.engine.set_adopting(!present.is_empty() || may_find_more);
+        let is_behind = is_layout_stale && search.engine.is_adopting();
+        search.engine.set_adopting(!present.is_empty() || may_find_more || is_behind);
         let Some(adoption) = adoption else { return Ok(Progress::Idle(LOOK_WITHOUT_SEARCH)) };
         if !keeps_orphans && present.is_empty() && absent.is_empty() {
             search.update(adoption.id, |_| None).await?;

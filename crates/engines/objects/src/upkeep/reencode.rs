@@ -356,7 +356,7 @@ impl Engine {
         Ok(Some(ledger))
     }
 
-    /// Whether the part has the blob, and will not be collected: its upload is going on, or its set includes it.
+    /// Whether the part has the blob, and will not be collected: its upload is going on, or an object includes it.
     /// Completing relies on nothing of a part but its length and digests, so the upload's pulse stays as it is.
     async fn switch_part(
         &self,
@@ -382,6 +382,10 @@ impl Engine {
         match (live, manifest) {
             (Some(_), _) => ledger.guard(Guard::Exists(upload_key)),
             (None, Some(manifest)) if Manifest::decode(&manifest.value)?.contains(number) => {
+                // A hold keeps the manifest of a deleted object. A set without references never gets one again.
+                if !self.is_referenced(home, Target::PartSet(upload)).await? {
+                    return Ok(false);
+                }
                 ledger.guard(Guard::Revision(manifest_key, manifest.revision));
             }
             _ => return Ok(false),

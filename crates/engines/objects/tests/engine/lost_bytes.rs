@@ -164,4 +164,6 @@ async fn open_uploads_with_lost_parts_are_aborted_and_garbage_parts_are_no_loss(
     world.complete("whole", whole, &[(1, &whole_etag)]).await.expect("completed");
     let left = problems(&world).await;
     assert!(left.is_empty(), "{left:?}");
+    Crew::of(&world.engine).run("rebalance").await;
+    assert_eq!(world.engine.repair_waits().moves, 0, "a garbage part waits for re-encoding");
 }

@@ -113,12 +113,14 @@ impl Operation for GetRecovery {
         let kv = &*control.kv;
         let nodes = kv::control::read_all::<Node>(kv, kv::control::NODE).await?;
         let members = nodes.iter().filter(|(node, _)| node.state.is_trusted());
+        // The engine's copy may still lack the drives of a machine that has just started.
+        let layout = host::records::read_layout(kv).await?;
         Ok(RecoveryStatus {
             is_unreconciled: orphans::collection(kv).await != OrphanCollection::On,
             awaits_machines: ShardSearch::new(control).awaits_joining().await?,
             // A server without a node URL has no record.
             machines: members.count().max(1),
-            drives: control.engine.layout().drives.len(),
+            drives: layout.map_or(0, |(layout, _)| layout.drives.len()),
             targets: outbound::in_store(kv).await?,
         })
     }
