@@ -18,6 +18,14 @@ fn old_drives_return_under_other_machines_and_lose_no_shard() {
     play("old_drives");
 }
 
+#[test]
+fn a_backup_of_replicas_is_recovered_into_a_database() {
+    soak::needs!(Python, Postgres);
+    let postgres = servers::Postgres::start();
+    let url = postgres.url("undercroft");
+    conformance::run_model("suites.operate.disasters", &["into_database", &url]);
+}
+
 /// Backs a kept store up as it is, takes its metadata and machine files away, and recovers it on its `drives`.
 fn recover_golden(archive: &str, store: &[&str], drives: &[&str], script: &str) {
     let scratch = Scratch::new();
