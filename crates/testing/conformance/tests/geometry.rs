@@ -179,6 +179,36 @@ fn a_backup_outlasts_drains_and_leaves_the_store_healthy() {
 }
 
 #[test]
+fn dedicated_drives_trade_their_shards_for_the_replicas() {
+    soak::needs!(Python);
+    let home = Scratch::new();
+    let launch = Launch::serve(&home, &["a", "b", "c", "d", "e"]).arg("--metadata-replicas=3");
+    let server = start(&launch);
+    objects(&server, &home, "many", "4");
+    assert_eq!(server.health()["metadata"]["speed"], Value::Null);
+    for (name, fast_replicas) in [("d", 1), ("e", 2)] {
+        ask(&home, &["drive", "dedicate", &field_of(&home, name, "id")]).succeeded();
+        until(&server, |health| health["metadata"]["speed"]["fast_replicas"] == fast_replicas);
+    }
+    await_tolerance(&server);
+    assert_eq!(server.health()["metadata"]["replicas"], 3);
+    let is_empty = |name| drive_at(&home, name).expect("listed")["used_bytes"] == 0;
+    until(&server, |_| is_empty("d") && is_empty("e"));
+
+    server.stop();
+    let server = start(&launch);
+    objects(&server, &home, "check-many", "4");
+    let id = field_of(&home, "d", "id");
+    ask(&home, &["drive", "enable", &id]).succeeded();
+    assert_eq!(field_of(&home, "d", "wanted"), "metadata");
+    ask(&home, &["drive", "dedicate", &id, "--undo"]).succeeded();
+    assert_eq!(field_of(&home, "d", "wanted"), "active");
+    until(&server, |health| health["metadata"]["speed"]["waits_for_slow_drives"] == true);
+    let status = ask(&home, &["status"]).succeeded().stdout;
+    assert!(status.contains("Commits:   wait for slow drives"), "{status}");
+}
+
+#[test]
 fn a_first_start_accepts_entries_of_vendors_and_refuses_a_list_in_one_flag() {
     let home = Scratch::new();
     let Err(refused) = Launch::serve(&home, &["a,b,c"]).start() else { panic!("it started") };
