@@ -24,6 +24,7 @@ use super::metrics::FaceMetrics;
 use super::request_id::RequestId;
 use super::slow::SlowLog;
 use super::timing::{Marks, Phases};
+use super::write_limit::{WritePlace, is_small_write};
 use crate::bodies::Busy;
 use crate::guesses::{GuessLedger, GuessPacer};
 use crate::listener::TlsFacts;
@@ -108,6 +109,9 @@ pub struct Exchange {
     audit: Option<Box<AuditWatch>>,
     observer: Option<Box<EndObserver>>,
     ticket: Option<Ticket>,
+    is_small_write: bool,
+    /// Held until the reply begins.
+    write_place: Option<WritePlace>,
     is_waiting: bool,
 }
 
@@ -223,7 +227,13 @@ impl Exchange {
         if let Some(turn) = self.meter.count_work(1) {
             turn.wait().await;
         }
-        let ticket = self.instruments.admission.admit(claimant).await?;
+        let Instruments { clock, traffic, admission, .. } = &*self.instruments;
+        if self.is_small_write
+            && let Some(limit) = traffic.shares.write_limit(claimant, clock.monotonic())
+        {
+            self.write_place = Some(limit.enter(&**clock).await);
+        }
+        let ticket = admission.admit(claimant).await?;
         if let Some(foreground) = &ticket.foreground {
             self.meter.foreground.get_or_init(|| Arc::downgrade(foreground));
         }
@@ -256,6 +266,8 @@ impl Exchange {
             audit: instruments.audit.clone().map(watch),
             observer: None,
             ticket: None,
+            is_small_write: is_small_write(head),
+            write_place: None,
             is_waiting: false,
             instruments,
         }
@@ -268,6 +280,9 @@ impl Exchange {
     /// Records the status, and returns the value of `Server-Timing`.
     pub(super) fn begin_reply(&mut self, status: StatusCode) -> HeaderValue {
         self.summary.status = Some(status);
+        if let Some(place) = self.write_place.take().filter(|_| status.is_success()) {
+            place.succeed(self.instruments.clock.monotonic(), self.meter.waited());
+        }
         self.meter.pause_foreground();
         let phases = self.phases_until(self.elapsed());
         self.phases.insert(phases).to_header()

@@ -25,6 +25,7 @@ mod slow;
 #[cfg(test)]
 mod tests;
 mod timing;
+mod write_limit;
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;

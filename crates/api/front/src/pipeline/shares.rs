@@ -7,8 +7,8 @@
 //! A turn is a yield to the scheduler, and has no timer. With nothing else to run it ends at once, so the server never idles
 //! while a request waits. It ends before the work begins, so a stalled body or drive holds none.
 //!
-//! Queues behind the runtime are not shared out. Holding writes back would shrink the groups in which they commit, and cost
-//! more throughput than the other tenant gains.
+//! Turns do not reach the queues behind the runtime. So while another tenant writes, the small writes of a tenant that is ahead
+//! also pass its [`WriteLimit`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,10 +19,14 @@ use runtime::Claimant;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
+use super::write_limit::WriteLimit;
+
 /// This many bytes of a body count as much as a request.
 pub(super) const UNIT_BYTES: usize = 32 << 10;
 /// Past work counts half after this time.
 const HALF_LIFE_MS: u128 = 250;
+/// A tenant counts as a writer for this long after a small write.
+const WRITER_FOR: Duration = Duration::from_secs(1);
 
 /// The recent work of the active tenants.
 #[derive(Default)]
@@ -33,11 +37,20 @@ struct RecentWork {
     period: u128,
     total: u64,
     tenants: BTreeMap<Claimant, TenantWork>,
+    /// The last small write of a tenant that was not ahead.
+    modest_write: Option<ModestWrite>,
+}
+
+#[derive(Clone, Copy)]
+struct ModestWrite {
+    claimant: Claimant,
+    at: Duration,
 }
 
 struct TenantWork {
     units: u64,
     turns: Arc<Semaphore>,
+    writes: Option<Arc<WriteLimit>>,
 }
 
 /// The wait of a tenant that is ahead.
@@ -56,7 +69,7 @@ impl FairShares {
         let active = recent.tenants.len() as u64;
         let work = recent.tenants.entry(claimant).or_insert_with(|| {
             let threads = Handle::try_current().map_or(1, |it| it.metrics().num_workers());
-            TenantWork { units: 0, turns: Arc::new(Semaphore::new(threads)) }
+            TenantWork { units: 0, turns: Arc::new(Semaphore::new(threads)), writes: None }
         });
         // A request does not pass those of its tenant that already wait.
         let must_wait = work.units * active > recent.total
@@ -64,6 +77,20 @@ impl FairShares {
         work.units += units;
         recent.total += units;
         must_wait.then(|| TenantTurn(work.turns.clone()))
+    }
+
+    /// The limit that a small write must pass, if any. The write must have been counted.
+    pub(super) fn write_limit(&self, claimant: Claimant, now: Duration) -> Option<Arc<WriteLimit>> {
+        let recent = &mut *self.0.lock();
+        let active = recent.tenants.len() as u64;
+        let work = recent.tenants.get_mut(&claimant)?;
+        if work.units * active <= recent.total {
+            recent.modest_write = Some(ModestWrite { claimant, at: now });
+            return None;
+        }
+        let other = recent.modest_write?;
+        (other.claimant != claimant && now < other.at + WRITER_FOR)
+            .then(|| work.writes.get_or_insert_with(|| Arc::new(WriteLimit::new())).clone())
     }
 }
 

@@ -67,6 +67,10 @@ impl Scripted {
                 let len = 100 * shares::UNIT_BYTES as u64;
                 return reply(200, ReplyBody::stream(futures::stream::repeat(piece), len));
             }
+            "/commit" => {
+                let store = head.extensions.get::<Arc<tenants::ModelStore>>().expect("a store");
+                store.commit(&self.1).await;
+            }
             "/hang" => std::future::pending().await,
             "/stream" => return reply(200, ReplyBody::stream(late_bytes(self.1.clone()), 3)),
             "/open" => return reply(200, ReplyBody::open_stream(late_bytes(self.1.clone()))),

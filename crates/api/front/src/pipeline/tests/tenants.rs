@@ -167,3 +167,104 @@ async fn a_lone_tenant_takes_no_turns_and_stalled_bodies_hold_none() {
     clock.advance(HALF_SECOND);
     assert!(!waits(), "the neighbour has left");
 }
+
+/// A store whose latency grows by `per_write` for each write in flight.
+pub(super) struct ModelStore {
+    per_write: Duration,
+    in_flight: Mutex<u32>,
+}
+
+impl ModelStore {
+    pub(super) async fn commit(&self, clock: &SimClock) {
+        *self.in_flight.lock() += 1;
+        let latency = 12 * MS + self.per_write * *self.in_flight.lock();
+        clock.sleep(latency).await;
+        *self.in_flight.lock() -= 1;
+    }
+}
+
+fn put(path: &str, tenant: usize) -> Request<Empty<Bytes>> {
+    let mut request = get(path, Some(tenant));
+    *request.method_mut() = Method::PUT;
+    request.headers_mut().insert(header::CONTENT_LENGTH, 4096.into());
+    request
+}
+
+/// The writes that two tenants with so many connections complete in the second half of a second.
+async fn writes(connections: [usize; 2], per_write: Duration) -> [u32; 2] {
+    let (pipeline, clock) = pipeline(Api::S3, |_| {});
+    let pipeline = Arc::new(pipeline);
+    let store = Arc::new(ModelStore { per_write, in_flight: Mutex::new(0) });
+    let done = Arc::new(Mutex::new([0; 2]));
+    let mut clients = tokio::task::JoinSet::new();
+    for (tenant, connections) in connections.into_iter().enumerate() {
+        for _ in 0..connections {
+            let pipeline = pipeline.clone();
+            let store = store.clone();
+            let done = done.clone();
+            clients.spawn(async move {
+                loop {
+                    let mut request = put("/commit", tenant + 1);
+                    request.extensions_mut().insert(store.clone());
+                    assert_eq!(pipeline.handle(request, peer()).await.status(), 200);
+                    done.lock()[tenant] += 1;
+                }
+            });
+        }
+    }
+    for _ in 0..2 {
+        *done.lock() = [0; 2];
+        for _ in 0..500 {
+            // Enough rounds for all connections to take their turns.
+            for _ in 0..70 {
+                yield_now().await;
+            }
+            clock.advance(MS);
+        }
+    }
+    *done.lock()
+}
+
+#[tokio::test]
+async fn a_modest_writer_keeps_half_of_its_rate_next_to_64_greedy_connections() {
+    let [_, alone] = writes([0, 4], MS).await;
+    let [greedy, modest] = writes([64, 4], MS).await;
+    assert!(2 * modest >= alone && greedy >= 3 * modest, "{alone}; {greedy} and {modest}");
+}
+
+#[tokio::test]
+async fn writes_that_cost_no_latency_are_not_limited() {
+    let [alone, _] = writes([64, 0], Duration::ZERO).await;
+    let [greedy, _] = writes([64, 4], Duration::ZERO).await;
+    assert!(greedy >= alone * 95 / 100, "{alone} and {greedy}");
+}
+
+#[tokio::test]
+async fn only_another_writer_limits_a_tenant_and_stalled_writes_do_not_stop_it() {
+    let (pipeline, clock) = pipeline(Api::S3, |_| {});
+    let write = |path, tenant| Box::pin(pipeline.handle(put(path, tenant), peer()));
+    let mut stalled = Vec::new();
+    let mut stall = async || {
+        for _ in 0..8 {
+            let mut request = write("/hang", 1);
+            for _ in 0..3 {
+                assert!(futures::poll!(&mut request).is_pending());
+            }
+            stalled.push(request);
+        }
+    };
+    stall().await;
+    assert!(write("/", 1).now_or_never().is_some(), "a lone tenant");
+    fetch(&pipeline, "/", Some(2)).await;
+    stall().await;
+    // The clock stands still: a wait for the limit would hang.
+    write("/", 1).await;
+    write("/", 2).await;
+    stall().await;
+    let mut limited = write("/", 1);
+    for _ in 0..3 {
+        assert!(futures::poll!(&mut limited).is_pending());
+    }
+    clock.advance(HALF_SECOND);
+    assert_eq!(limited.await.status(), 200);
+}
