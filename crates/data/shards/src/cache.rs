@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -24,15 +24,22 @@ const EVICTED_PART: usize = 16;
 pub(crate) struct OpenFile {
     pub(crate) file: Box<dyn File>,
     pub(crate) path: PathBuf,
-    /// The verified header, when it is a shard's own file.
-    pub(crate) header: Option<ShardHeader>,
+    /// For a shard's own file, its length when it was opened.
+    pub(crate) own_len: Option<u64>,
+    /// The verified header of a shard's own file, once a reader has needed it.
+    pub(crate) header: OnceLock<ShardHeader>,
     /// Only a shard's own file has one.
     history: Option<ReadHistory>,
 }
 
 impl OpenFile {
-    pub(crate) fn new(file: Box<dyn File>, path: PathBuf, header: Option<ShardHeader>) -> Self {
-        Self { file, path, header, history: header.map(|_| ReadHistory::default()) }
+    pub(crate) fn of_segment(file: Box<dyn File>, path: PathBuf) -> Self {
+        Self { file, path, own_len: None, header: OnceLock::new(), history: None }
+    }
+
+    pub(crate) fn of_shard(file: Box<dyn File>, path: PathBuf, len: u64) -> Self {
+        let history = Some(ReadHistory::default());
+        Self { own_len: Some(len), history, ..Self::of_segment(file, path) }
     }
 
     /// Reads the `len` bytes at `offset`, which are `frames` of a shard. Without `wait` it tries only what is likely cached: a few
@@ -189,9 +196,22 @@ impl From<io::Error> for ReadFailure {
 #[cfg(test)]
 mod tests {
     use runtime::disk::{Disk as _, RealDisk};
-    use types::{BlobId, CopyId, SessionId};
 
     use super::*;
+
+    #[test]
+    fn a_full_cache_closes_the_files_that_were_used_longest_ago() {
+        let disk = runtime::disk::SimDisk::new(0, 1);
+        let cache = OpenFiles::new(32);
+        for number in 0..33 {
+            let path = PathBuf::from(format!("/{number}"));
+            let open = || disk.create(&path).map(|file| OpenFile::of_segment(file, path.clone()));
+            cache.get_or_open(Key::Segment(number), open).expect("opened");
+            cache.get(&Key::Segment(0));
+        }
+        let closed = (0..33).filter(|number| cache.get(&Key::Segment(*number)).is_none());
+        assert_eq!(closed.collect::<Vec<_>>(), [1, 2, 3]);
+    }
 
     #[test]
     fn a_shard_file_is_read_without_waiting_only_where_it_was_read_before() {
@@ -201,17 +221,7 @@ mod tests {
         file.write_at(&[io::IoSlice::new(b"abcd")], 0).expect("written");
         // Some file systems refuse every read that must not wait.
         let cached = file.read_vec(2, 0, false).ok();
-        let blob = BlobId { session: SessionId::new(1), sequence: 1 };
-        let id = ShardId { blob, index: 0, copy: CopyId::new(1) };
-        let header = ShardHeader {
-            id,
-            data_shards: 1,
-            parity_shards: 0,
-            blob_len: 4,
-            payload_len: 4,
-            home: 0,
-        };
-        let open = OpenFile::new(file, path, Some(header));
+        let open = OpenFile::of_shard(file, path, 4);
         let read = |frame, wait| {
             open.read_frames(frame..frame + 1, (2, 2 * frame), wait, Duration::ZERO).ok()
         };

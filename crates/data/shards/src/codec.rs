@@ -5,9 +5,14 @@
 //! [`Undecodable`], whatever the bytes are. What stands in a segment is sealed under the segment's random salt: the
 //! bytes of users stand there too, and none of them may pass for ours. Not here: frames (see [`crate::frame`]) and any file access.
 
+mod checkpoint;
 mod footer;
 mod record;
 
+pub use checkpoint::{
+    CHECKPOINT_HEAD_BYTES, CheckpointEntry, SavedCount, SavedFooter, checkpoint_entry_len,
+    decode_checkpoint_entry, encode_saved_count, encode_saved_footer,
+};
 pub use footer::{
     DeadRecord, FILTER_BITS_PER_SHARD, FooterTables, INDEX_ENTRY_BYTES, IndexEntry, PAGE_BYTES,
     PAGE_ENTRIES, SessionRange, TRAILER_BYTES, Trailer, decode_page, decode_tables, decode_trailer,

@@ -207,7 +207,7 @@ impl Compactor {
     pub(crate) fn seal_target(&mut self, core: &Core) {
         if let Some(target) = self.target.take() {
             let Target { segment, file, tail, .. } = target;
-            let ranges = segments::seal(&core.drive, &segment, &*file, tail, &[]);
+            let ranges = segments::seal(&core.segments, &segment, &*file, tail, &[]);
             core.segments.add_closed(segment, &ranges);
         }
     }

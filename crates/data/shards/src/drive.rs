@@ -154,9 +154,9 @@ impl Drive {
     }
 
     /// So many shards of so many bytes are live.
-    pub(crate) fn count_many(&self, shards: u32, bytes: u64) {
+    pub(crate) fn count_many(&self, shards: u64, bytes: u64) {
         self.used_bytes.fetch_add(bytes, Ordering::Relaxed);
-        self.shards.fetch_add(u64::from(shards), Ordering::Relaxed);
+        self.shards.fetch_add(shards, Ordering::Relaxed);
     }
 
     /// A shard that [`Drive::count`] counted is gone.
@@ -302,6 +302,11 @@ impl Drive {
             return Err(ShardError::Full { drive: self.id, available: space.available });
         }
         Ok(())
+    }
+
+    /// Bytes that shards may still take, by the last look.
+    pub(crate) fn room_bytes(&self) -> u64 {
+        self.room_in(self.space())
     }
 
     /// Bytes that may be written before the reserve is touched, which is never given to shards.

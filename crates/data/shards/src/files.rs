@@ -2,20 +2,21 @@
 //!
 //! `files/<session>/<sequence / 4096>/<sequence>-<index>-<copy>.shard`, all in hex of fixed width, so that the
 //! order of names is the order of [`ShardId`] and shards written together share a directory, whose syncs are
-//! then shared too. While being written a file stands in `temp/`, which is emptied when the store opens.
+//! then shared too. While being written a file stands in `temp/`, where the next start removes it.
 
+mod census;
 mod commits;
 mod dirs;
 mod early_sync;
 mod gather;
 mod write;
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 use runtime::disk::Disk;
@@ -24,9 +25,11 @@ use types::{BlobId, CopyId, SessionId};
 pub(crate) use write::{LargeFile, QUEUE_FRAMES, Step};
 
 use crate::cache::{Key, OpenFile, OpenFiles, ReadFailure, Trouble};
-use crate::codec::{self, RECORD_HEADER_BYTES, Record, RecordBody};
+use crate::checkpoint::{CHECKPOINT_NAME, Checkpoint, EntrySubject};
+use crate::codec::{self, RECORD_HEADER_BYTES, Record, RecordBody, SavedCount};
 use crate::drive::Drive;
 use crate::{OpenError, Presence, ShardError, ShardHeader, ShardId};
+use census::{Census, NameChange};
 use commits::Commits;
 use dirs::{DirSync, Dirs};
 use early_sync::EarlySync;
@@ -66,7 +69,10 @@ pub(crate) fn shard_of_name(session: SessionId, name: &str) -> Option<ShardId> {
 pub(crate) struct Files {
     drive: Arc<Drive>,
     cache: Arc<OpenFiles>,
+    checkpoint: Arc<Checkpoint>,
     next_temp: AtomicU64,
+    /// Shards that are being written.
+    writers: AtomicUsize,
     dirs: Dirs,
     /// Shards whose commit is under way.
     commits: Commits,
@@ -79,44 +85,49 @@ pub(crate) struct Files {
     early_sync: EarlySync,
 }
 
-/// Counting of what is there, directory by directory, after the store has opened.
-#[derive(Default)]
-struct Census {
-    /// All directories up to this one are counted.
-    position: Option<DirKey>,
-    done: bool,
-}
-
-impl Census {
-    fn has_counted(&self, dir: DirKey) -> bool {
-        self.done || self.position.is_some_and(|position| dir <= position)
+/// Makes `files/` and `temp/`, and removes the unfinished files that a crash left in `temp/`.
+pub(crate) fn prepare_dirs(drive: &Drive) -> Result<(), OpenError> {
+    let temp = drive.dir.join("temp");
+    for dir in [&drive.dir.join("files"), &temp] {
+        drive.disk.create_dir_all(dir).map_err(|e| OpenError::io("make", dir, &e))?;
     }
-}
-
-impl Files {
-    /// Removes what a crash left in `temp/` and finds the directories; counts nothing yet.
-    pub(crate) fn open(drive: Arc<Drive>, cache: Arc<OpenFiles>) -> Result<Self, OpenError> {
-        let (root, temp) = (drive.dir.join("files"), drive.dir.join("temp"));
-        for dir in [&root, &temp] {
-            drive.disk.create_dir_all(dir).map_err(|e| OpenError::io("make", dir, &e))?;
-        }
-        let list = |dir: &Path| drive.disk.list(dir).map_err(|e| OpenError::io("list", dir, &e));
-        for entry in list(&temp)?.iter().filter(|entry| entry.name.ends_with(".tmp")) {
+    for entry in drive.disk.list(&temp).map_err(|e| OpenError::io("list", &temp, &e))? {
+        if entry.name.ends_with(".tmp") && entry.name != CHECKPOINT_NAME {
             let path = temp.join(&entry.name);
             drive.disk.remove(&path).map_err(|e| OpenError::io("remove", &path, &e))?;
         }
+    }
+    Ok(())
+}
+
+impl Files {
+    /// Finds the directories; counts nothing yet. `saved` has the counts of the checkpoint.
+    pub(crate) fn open(
+        drive: Arc<Drive>,
+        cache: Arc<OpenFiles>,
+        checkpoint: Arc<Checkpoint>,
+        mut saved: HashMap<DirKey, SavedCount>,
+    ) -> Result<Self, OpenError> {
+        let root = drive.dir.join("files");
         let found = dirs_in(&*drive.disk, &root).map_err(|e| OpenError::io("list", &root, &e))?;
         let dirs = Dirs::default();
+        let mut census = Census::default();
         for key in found {
             dirs.add(key);
+            census.add(key, saved.remove(&key));
+        }
+        for (session, number) in saved.into_keys() {
+            checkpoint.forget(EntrySubject::Directory(session, number));
         }
         Ok(Self {
             drive,
             cache,
+            checkpoint,
             next_temp: AtomicU64::new(0),
+            writers: AtomicUsize::new(0),
             dirs,
             commits: Commits::default(),
-            census: Mutex::default(),
+            census: Mutex::new(census),
             found: AtomicI64::new(0),
             syncs: DirSync::default(),
             stagings: Stagings::default(),
@@ -133,36 +144,55 @@ impl Files {
         self.drive.dir.join("temp").join(format!("{number:016x}.tmp"))
     }
 
-    /// The shard's file, open, with its verified header. `wait`: whether to wait for the device.
+    /// The shard's file, open. `wait`: whether to wait for the device.
     pub(crate) fn file(&self, id: &ShardId, wait: bool) -> Result<Arc<OpenFile>, Trouble> {
         self.cache.get_or_open(Key::Shard(*id), || {
             if wait { self.open_file(id).map_err(Trouble::from) } else { Err(Trouble::WouldBlock) }
         })
     }
 
+    /// The verified header of the shard's open `file`. `wait`: whether to wait for the device.
+    pub(crate) fn header(
+        &self,
+        id: &ShardId,
+        file: &OpenFile,
+        wait: bool,
+    ) -> Result<ShardHeader, Trouble> {
+        if let Some(header) = file.header.get() {
+            return Ok(*header);
+        }
+        if !wait {
+            return Err(Trouble::WouldBlock);
+        }
+        // After a failure the next reader opens the name again, which may stand for another file by then.
+        let header =
+            self.read_header(id, file).inspect_err(|_| self.cache.remove(&Key::Shard(*id)))?;
+        Ok(*file.header.get_or_init(|| header))
+    }
+
     fn open_file(&self, id: &ShardId) -> Result<OpenFile, ShardError> {
         let path = self.path(id);
-        let file = match self.drive.disk.open(&path, false) {
-            Ok(file) => file,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Err(ShardError::NotFound(*id));
-            }
-            Err(error) => return Err(self.drive.read_failed(&path, 0, &error)),
-        };
-        let header = match file.read_vec(RECORD_HEADER_BYTES, 0, true).map_err(ReadFailure::from) {
+        let opened = self.drive.disk.open(&path, false).and_then(|file| Ok((file.len()?, file)));
+        match opened {
+            Ok((len, file)) => Ok(OpenFile::of_shard(file, path, len)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Err(ShardError::NotFound(*id)),
+            Err(error) => Err(self.drive.read_failed(&path, 0, &error)),
+        }
+    }
+
+    fn read_header(&self, id: &ShardId, file: &OpenFile) -> Result<ShardHeader, ShardError> {
+        let read = file.file.read_vec(RECORD_HEADER_BYTES, 0, true);
+        let header = match read.map_err(ReadFailure::from) {
             Ok(bytes) => decode_header(id, &bytes),
             Err(ReadFailure::Failed(error)) => {
-                return Err(self.drive.read_failed(&path, 0, &error));
+                return Err(self.drive.read_failed(&file.path, 0, &error));
             }
             Err(ReadFailure::Short | ReadFailure::WouldBlock) => None,
         };
-        match header {
-            Some(header) => Ok(OpenFile::new(file, path, Some(header))),
-            None => {
-                tracing::warn!(path = %path.display(), "the header of a shard's file is damaged");
-                Err(ShardError::Corrupt { id: *id, frame: None })
-            }
-        }
+        header.ok_or_else(|| {
+            tracing::warn!(path = %file.path.display(), "the header of a shard's file is damaged");
+            ShardError::Corrupt { id: *id, frame: None }
+        })
     }
 
     /// Gives a finished and synced temporary file its name, durably. May wait.
@@ -178,7 +208,7 @@ impl Files {
 
     fn rename(&self, temp: &Path, header: &ShardHeader) -> Result<u64, ShardError> {
         let (key, path) = (dir_key(&header.id), self.path(&header.id));
-        let census = self.census.lock();
+        let mut census = self.census.lock();
         if self.commits.is_doomed(&header.id) {
             return Err(ShardError::NotFound(header.id));
         }
@@ -187,6 +217,7 @@ impl Files {
             Ok(true) => return Err(ShardError::Misuse(header.id)),
             Err(error) => return Err(self.drive.read_failed(&path, 0, &error)),
         }
+        let before = self.accuracy(&census, key);
         let renamed = match self.drive.disk.rename(temp, &path) {
             // Somebody has removed the directory.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -197,12 +228,8 @@ impl Files {
             renamed => renamed,
         };
         renamed.map_err(|error| self.drive.write_failed("rename", temp, &error))?;
-        if census.has_counted(key) {
-            self.drive.count(file_bytes(header.stored_len()));
-        } else {
-            // The census will take this new shard for an old one.
-            self.found.fetch_sub(1, Ordering::Relaxed);
-        }
+        let change = NameChange::Added(file_bytes(header.stored_len()));
+        self.count_change(&mut census, &header.id, change, before);
         Ok(self.syncs.ticket(key))
     }
 
@@ -216,12 +243,12 @@ impl Files {
     /// Removes a shard's file, durably; whether it was there. If its commit is under way, that will fail. May wait.
     pub(crate) fn delete(&self, id: &ShardId) -> Result<bool, ShardError> {
         let key = dir_key(id);
-        let census = self.census.lock();
+        let mut census = self.census.lock();
         self.commits.doom(id);
         if !self.dirs.enter_existing(key) {
             return Ok(false);
         }
-        let removed = self.remove(id, &census);
+        let removed = self.remove(id, &mut census);
         drop(census);
         self.cache.remove(&Key::Shard(*id));
         let outcome = match removed {
@@ -238,16 +265,15 @@ impl Files {
     }
 
     /// Whether it was there, and a ticket for the sync that is needed.
-    fn remove(&self, id: &ShardId, census: &Census) -> Result<(bool, Option<u64>), ShardError> {
+    fn remove(&self, id: &ShardId, census: &mut Census) -> Result<(bool, Option<u64>), ShardError> {
         let (key, path) = (dir_key(id), self.path(id));
-        let len = self.drive.disk.open(&path, false).and_then(|file| file.len());
-        match len.and_then(|len| self.drive.disk.remove(&path).map(|()| len)) {
-            Ok(len) => {
-                if census.has_counted(key) {
-                    self.drive.uncount(len);
-                } else {
-                    self.found.fetch_add(1, Ordering::Relaxed);
-                }
+        let removed = self.drive.disk.stamp(&path).and_then(|file| {
+            let before = self.accuracy(census, key);
+            self.drive.disk.remove(&path).map(|()| (file.len, before))
+        });
+        match removed {
+            Ok((len, before)) => {
+                self.count_change(census, id, NameChange::Removed(len), before);
                 Ok((true, Some(self.syncs.ticket(key))))
             }
             // That it is not there is no proof that it will not come back: an earlier removal, perhaps of
@@ -273,8 +299,8 @@ impl Files {
             if bound.is_some_and(|(bound, _)| id > *bound) {
                 return Ok(false);
             }
-            match self.open_file(&id).map(|file| file.header) {
-                Ok(header) => found.extend(header.map(|header| (id, header))),
+            match self.open_file(&id).and_then(|file| self.read_header(&id, &file)) {
+                Ok(header) => found.extend([(id, header)]),
                 Err(ShardError::NotFound(_) | ShardError::Corrupt { .. }) => {}
                 Err(error) => return Err(error),
             }
@@ -318,14 +344,14 @@ impl Files {
 
     /// Whether a shard's file is there, of the right length and with its header. May wait.
     pub(crate) fn presence(&self, id: &ShardId) -> Presence {
-        let whole = |file: &OpenFile| {
-            let expected = file.header.map(|header| file_bytes(header.stored_len()));
-            file.file.len().is_ok_and(|len| Some(len) == expected)
+        let is_whole = |file: OpenFile| {
+            let header = self.read_header(id, &file)?;
+            Ok(file.own_len == Some(file_bytes(header.stored_len())))
         };
-        match self.open_file(id) {
-            Ok(file) if whole(&file) => Presence::Whole,
+        match self.open_file(id).and_then(is_whole) {
+            Ok(true) => Presence::Whole,
             Err(ShardError::NotFound(_)) => Presence::Absent,
-            Ok(_) | Err(_) => Presence::Damaged,
+            Ok(false) | Err(_) => Presence::Damaged,
         }
     }
 
@@ -350,20 +376,6 @@ impl Files {
         listed
     }
 
-    /// Looks for directories that somebody has put there since the store opened. May wait.
-    pub(crate) fn find_dirs(&self) -> Result<(), ShardError> {
-        let root = self.drive.dir.join("files");
-        let found = dirs_in(&*self.drive.disk, &root)
-            .map_err(|error| self.drive.read_failed(&root, 0, &error))?;
-        let census = self.census.lock();
-        for key in found {
-            if self.dirs.add(key) && census.has_counted(key) {
-                self.count_dir(key);
-            }
-        }
-        Ok(())
-    }
-
     /// The shards in a directory by their names, in order.
     fn ids_in(&self, key: DirKey) -> Result<Vec<ShardId>, ShardError> {
         let dir = dir_path(&self.drive, key);
@@ -374,40 +386,6 @@ impl Files {
         };
         let ids = names.iter().filter_map(|entry| shard_of_name(key.0, &entry.name));
         Ok(ids.filter(|id| dir_key(id) == key).collect())
-    }
-
-    /// Counts one more directory; whether that was the last. May wait.
-    pub(crate) fn count_next(&self) -> bool {
-        let mut census = self.census.lock();
-        let from = census.position.map_or(Bound::Unbounded, Bound::Excluded);
-        let Some(key) = self.dirs.first(from) else {
-            census.done = true;
-            return true;
-        };
-        self.count_dir(key);
-        census.position = Some(key);
-        false
-    }
-
-    /// What cannot be read is not counted; the reader of that shard will say why. A directory without shards goes
-    /// if it is empty.
-    fn count_dir(&self, key: DirKey) {
-        let ids = self.ids_in(key);
-        if ids.as_ref().is_ok_and(Vec::is_empty) && self.dirs.enter_existing(key) {
-            // Its last removals may not be durable.
-            let synced = self.sync(key, self.syncs.ticket(key));
-            self.dirs.leave(key);
-            if synced.is_ok() {
-                self.dirs.prune(&self.drive, key);
-            }
-        }
-        for id in ids.unwrap_or_default() {
-            let len = self.drive.disk.open(&self.path(&id), false).and_then(|file| file.len());
-            if let Ok(len) = len {
-                self.drive.count(len);
-                self.found.fetch_add(1, Ordering::Relaxed);
-            }
-        }
     }
 }
 

@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use twox_hash::XxHash3_64;
+use types::limits::FRAME_BYTES;
 
 use crate::ShardId;
 
@@ -42,6 +43,18 @@ pub fn checksum(id: &ShardId, number: u64, payload: &[u8]) -> u64 {
     place[17..25].copy_from_slice(&id.copy.to_bytes());
     place[25..].copy_from_slice(&number.to_be_bytes());
     XxHash3_64::oneshot_with_seed(XxHash3_64::oneshot(&place), payload)
+}
+
+/// Splits the stored bytes of consecutive frames; only the last may be short.
+pub(crate) fn split(mut bytes: Bytes) -> Vec<Frame> {
+    let mut frames = Vec::new();
+    while bytes.len() > CHECKSUM_BYTES {
+        let payload = bytes.split_to(FRAME_BYTES.min(bytes.len() - CHECKSUM_BYTES));
+        let sum = bytes.split_to(CHECKSUM_BYTES);
+        let checksum = sum.first_chunk().map_or(0, |sum| u64::from_le_bytes(*sum));
+        frames.push(Frame { payload, checksum });
+    }
+    frames
 }
 
 #[cfg(test)]

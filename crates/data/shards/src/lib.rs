@@ -6,6 +6,7 @@
 
 mod cache;
 pub mod check;
+mod checkpoint;
 pub mod codec;
 mod compact;
 mod direct;
@@ -15,8 +16,10 @@ mod files;
 pub mod frame;
 mod history;
 mod identity;
+mod options;
 mod pool;
 mod quarantine;
+mod read;
 mod scrub;
 mod segments;
 mod shard;
@@ -24,14 +27,16 @@ mod sink;
 mod stop_mark;
 mod store;
 mod system_entries;
+mod window;
 
 pub use error::OpenError;
 pub use frame::Frame;
 pub use identity::{DRIVE_VERSION, Identity};
+pub use options::StoreOptions;
 pub use shard::{
     Compacted, DriveState, DriveStatus, Presence, ScrubBudget, ScrubSlice, Scrubbed, ShardError,
     ShardHeader, ShardId,
 };
 pub use sink::ShardSink;
-pub use store::{Store, StoreOptions};
+pub use store::Store;
 pub use system_entries::is_system_entry;

@@ -284,7 +284,7 @@ fn verifies(id: &ShardId, number: u64, frame: &[u8]) -> bool {
 
 /// What proves that a copy is there.
 #[derive(Clone, Copy)]
-pub(crate) enum Evidence {
+pub(crate) enum CopyEvidence {
     /// The header and the length of its file.
     Headers,
     /// The name of its own file, or the length of its segment.
@@ -295,11 +295,11 @@ pub(crate) enum Evidence {
 pub(crate) fn presence(
     core: &Core,
     ids: &[ShardId],
-    evidence: Evidence,
+    evidence: CopyEvidence,
 ) -> Result<Vec<Presence>, ShardError> {
     let listed = match evidence {
-        Evidence::Headers => HashSet::new(),
-        Evidence::Names => core.files.listed(ids),
+        CopyEvidence::Headers => HashSet::new(),
+        CopyEvidence::Names => core.files.listed(ids),
     };
     // The length of each segment's file, as its path leads to it now.
     let mut lengths: HashMap<u64, Option<u64>> = HashMap::new();
@@ -342,10 +342,10 @@ fn presence_again(core: &Core, id: &ShardId) -> Result<Presence, ShardError> {
     }
 }
 
-fn segment_len(drive: &Drive, segment: &Segment, evidence: Evidence) -> Option<u64> {
+fn segment_len(drive: &Drive, segment: &Segment, evidence: CopyEvidence) -> Option<u64> {
     match evidence {
-        Evidence::Headers => open_segment(drive, segment)?.len().ok(),
-        Evidence::Names => {
+        CopyEvidence::Headers => open_segment(drive, segment)?.len().ok(),
+        CopyEvidence::Names => {
             let stamp = drive.disk.stamp(&segment_path(&drive.dir, segment.number()));
             stamp.ok().map(|stamp| stamp.len)
         }

@@ -27,10 +27,11 @@ pub(crate) use group::{Group, Tail};
 pub(crate) use queue::Queue;
 pub(crate) use recover::recover;
 pub(crate) use reindex::check;
-pub(crate) use scan::{Trust, scan, split_frames};
+pub(crate) use scan::{Trust, scan};
 pub(crate) use segment::{Segment, ranges, record_bytes, seal_bytes};
 
 use crate::cache::{OpenFile, OpenFiles, ReadFailure, Trouble};
+use crate::checkpoint::{Checkpoint, EntrySubject};
 use crate::codec::{DeadRecord, IndexEntry, SessionRange};
 use crate::drive::Drive;
 use crate::{ShardError, ShardId};
@@ -55,6 +56,7 @@ pub(crate) fn segment_number(name: &str) -> Option<u64> {
 pub(crate) struct Segments {
     drive: Arc<Drive>,
     cache: Arc<OpenFiles>,
+    checkpoint: Arc<Checkpoint>,
     state: RwLock<State>,
     /// The number of the next segment. Never one that was used before, as old deletes may name it.
     next: AtomicU64,
@@ -100,9 +102,13 @@ impl Found {
 }
 
 impl Segments {
-    pub(crate) fn new(drive: Arc<Drive>, cache: Arc<OpenFiles>) -> Self {
+    pub(crate) fn new(
+        drive: Arc<Drive>,
+        cache: Arc<OpenFiles>,
+        checkpoint: Arc<Checkpoint>,
+    ) -> Self {
         let (next, moves) = (AtomicU64::new(1), AtomicU64::new(0));
-        Self { drive, cache, state: RwLock::default(), next, moves }
+        Self { drive, cache, checkpoint, state: RwLock::default(), next, moves }
     }
 
     /// Segments up to this number are or were there.
@@ -141,7 +147,16 @@ impl Segments {
         state.rest.insert(segment.number(), segment);
     }
 
+    /// Copies the footer of `segment` to the checkpoint. `footer` was just written and synced. May wait.
+    fn save_footer(&self, segment: &Segment, footer: &[u8]) {
+        // Without a stamp the next start reads the footer from the segment.
+        if let Ok(stamp) = self.drive.disk.stamp(&segment_path(&self.drive.dir, segment.number())) {
+            self.checkpoint.save_footer(stamp, segment.salt(), footer);
+        }
+    }
+
     pub(crate) fn remove(&self, number: u64) {
+        self.checkpoint.forget(EntrySubject::Segment(number));
         let mut state = self.state.write();
         state.rest.remove(&number);
         state.spans.retain(|_, spans| {
@@ -257,7 +272,7 @@ impl Segments {
             }
             let path = segment_path(&self.drive.dir, segment.number());
             match self.drive.disk.open(&path, false) {
-                Ok(file) => Ok(OpenFile::new(file, path, None)),
+                Ok(file) => Ok(OpenFile::of_segment(file, path)),
                 Err(_) if segment.live() == 0 => Err(Trouble::Gone),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => Err(Trouble::Missing),
                 Err(error) => Err(self.drive.read_failed(&path, 0, &error).into()),

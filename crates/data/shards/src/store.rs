@@ -7,27 +7,27 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-use bytes::Bytes;
 use parking_lot::Mutex;
 use runtime::disk::Disk;
 use runtime::{Runtime, Thread, spawn_essential};
 use tokio::sync::{Semaphore, oneshot, watch};
-use types::{NodeId, RefillId, limits};
+use types::{NodeId, RefillId};
 
-use crate::cache::{OpenFile, OpenFiles, ReadFailure, Trouble};
+use crate::cache::{OpenFiles, Trouble};
+use crate::checkpoint::Checkpoint;
 use crate::codec::RECORD_HEADER_BYTES;
 use crate::compact::{self, Compactor};
 use crate::drive::Drive;
-use crate::files::Files;
-use crate::frame::CHECKSUM_BYTES;
+use crate::files::{self, Files};
+use crate::options::ROTATING_READ_THREADS;
 use crate::pool::Pool;
-use crate::scrub::Evidence;
+use crate::scrub::CopyEvidence;
 use crate::segments::{self, Queue, Request, Segments};
 use crate::sink::ShardSink;
 use crate::stop_mark::StopMark;
 use crate::{
     Compacted, DriveStatus, Frame, Identity, OpenError, Presence, ScrubBudget, ScrubSlice,
-    ShardError, ShardHeader, ShardId, identity, scrub,
+    ShardError, ShardHeader, ShardId, StoreOptions, identity, scrub,
 };
 
 /// Most frames that the caller's own thread copies from the page cache: 2 MiB.
@@ -47,75 +47,6 @@ const CLOSE_DEADLINE: Duration = Duration::from_secs(10);
 
 /// KiB of small shards that may wait for the thread that writes segments.
 pub(crate) const QUEUE_KIB: usize = 64 * 1024;
-
-/// Most read threads that [`StoreOptions::for_machine`] gives one drive, and all drives together.
-const DRIVE_READ_THREADS: usize = 32;
-const MACHINE_READ_THREADS: usize = 256;
-
-/// Most read threads of a rotating drive: more would only move its one head between more files.
-const ROTATING_READ_THREADS: usize = 4;
-
-/// Most open files that [`StoreOptions::for_machine`] gives one drive.
-const OPEN_FILES_MAX: usize = 4096;
-
-/// How a store behaves.
-#[derive(Clone, Debug)]
-pub struct StoreOptions {
-    /// Used part of the file system, 0 to 1, above which the drive takes no new shards.
-    pub high_watermark: f64,
-    /// Free bytes below which the drive takes no new shards, whatever the watermark.
-    pub min_free_bytes: u64,
-    /// Threads for reads that have to wait for the device. With none here and none for writes the store has no thread
-    /// at all, and its callers do all work themselves: in a simulation, equal calls then have equal effects. A rotating drive
-    /// starts four at most.
-    pub read_threads: usize,
-    /// Threads for shards with files of their own, and for deletes. See also `read_threads`.
-    pub write_threads: usize,
-    /// Most files kept open for reading.
-    pub open_files: usize,
-    /// Size from which on a segment is sealed, in bytes.
-    pub segment_bytes: u64,
-    /// Records, of shards and deletes, from which on a segment is sealed: that bounds the index of the open one.
-    pub segment_records: u32,
-}
-
-impl Default for StoreOptions {
-    fn default() -> Self {
-        Self {
-            high_watermark: 0.95,
-            min_free_bytes: 256 << 20,
-            read_threads: 4,
-            write_threads: 8,
-            open_files: 128,
-            segment_bytes: 256 << 20,
-            segment_records: 65_536,
-        }
-    }
-}
-
-impl StoreOptions {
-    /// Raises the read threads and the open files to suit a machine with `cores` and `drives`, whose process may have
-    /// `descriptors` files open. All drives together take an eighth of those.
-    pub fn for_machine(self, cores: usize, drives: usize, descriptors: usize) -> Self {
-        let drives = drives.max(1);
-        let threads = (2 * cores).min(MACHINE_READ_THREADS / drives).min(DRIVE_READ_THREADS);
-        let files = (descriptors / 8 / drives).min(OPEN_FILES_MAX);
-        Self {
-            read_threads: threads.max(self.read_threads),
-            open_files: files.max(self.open_files),
-            ..self
-        }
-    }
-
-    fn has_threads(&self) -> bool {
-        self.read_threads + self.write_threads > 0
-    }
-
-    /// How many threads a pool has that is to have `wanted`.
-    fn threads(&self, wanted: usize) -> usize {
-        if self.has_threads() { wanted.max(1) } else { 0 }
-    }
-}
 
 /// An open drive. Its calls may be made from any number of tasks.
 ///
@@ -137,6 +68,7 @@ pub(crate) struct Core {
     pub(crate) drive: Arc<Drive>,
     pub(crate) segments: Arc<Segments>,
     pub(crate) files: Arc<Files>,
+    checkpoint: Arc<Checkpoint>,
     pub(crate) reads: Pool,
     pub(crate) writes: Pool,
     /// One thread for what nobody waits for.
@@ -205,8 +137,8 @@ impl Store {
         identity::read(&*disk, dir)
     }
 
-    /// Opens the drive at `dir`: locks it, reads the footers of its segments, and repairs what a crash left.
-    /// Blocks; the time is bounded by the footers and one unsealed segment.
+    /// Opens the drive at `dir`: locks it, reads its checkpoint and the footers that this lacks, and repairs what a
+    /// crash left. Blocks.
     ///
     /// # Errors
     /// All of [`OpenError`] but `AlreadyFormatted`.
@@ -224,9 +156,12 @@ impl Store {
         let drive = Drive::new(disk, runtime, dir, identity.drive, lock, options);
         let drive = Arc::new(drive.map_err(failed("ask"))?);
         *drive.refill.write() = refill;
-        let files = Arc::new(Files::open(drive.clone(), cache.clone())?);
-        let segments = Arc::new(Segments::new(drive.clone(), cache.clone()));
-        let appender = segments::recover(&drive, &segments, &cache)?;
+        files::prepare_dirs(&drive)?;
+        let (checkpoint, saved) = Checkpoint::open(drive.clone());
+        let checkpoint = Arc::new(checkpoint);
+        let files = Files::open(drive.clone(), cache.clone(), checkpoint.clone(), saved.counts)?;
+        let segments = Arc::new(Segments::new(drive.clone(), cache.clone(), checkpoint.clone()));
+        let appender = segments::recover(&drive, &segments, &cache, saved.footers)?;
         let stopped = StopMark::read(&drive).and_then(|mark| {
             Some(StopMark { shards: mark.shards.checked_sub(drive.status().shards)?, ..mark })
         });
@@ -253,7 +188,8 @@ impl Store {
             calls: Arc::new(Semaphore::new(CALLS_MAX)),
             drive,
             segments,
-            files,
+            files: Arc::new(files),
+            checkpoint,
         });
         let (done, counted) = watch::channel(false);
         count(&core, done);
@@ -362,7 +298,7 @@ impl Store {
     /// # Errors
     /// `NotFound`, `Corrupt`, `Io`, `Away` when closed.
     pub async fn header(&self, id: ShardId) -> Result<ShardHeader, ShardError> {
-        self.look(id, true, move |core, wait| core.place(&id, wait).map(|place| place.header)).await
+        self.look(id, true, move |core, wait| core.header(&id, wait)).await
     }
 
     /// The frames of a shard that do not verify, in order; none when it is whole. Frames behind an early end of
@@ -458,7 +394,7 @@ impl Store {
     /// # Errors
     /// `Away` when closed.
     pub async fn presence(&self, ids: Vec<ShardId>) -> Result<Vec<Presence>, ShardError> {
-        self.look_for(ids, Evidence::Headers).await
+        self.look_for(ids, CopyEvidence::Headers).await
     }
 
     /// As [`Store::presence`], but judged by indexes and directory listings: it reads no header, and so takes a
@@ -467,13 +403,13 @@ impl Store {
     /// # Errors
     /// `Away` when closed.
     pub async fn listed(&self, ids: Vec<ShardId>) -> Result<Vec<Presence>, ShardError> {
-        self.look_for(ids, Evidence::Names).await
+        self.look_for(ids, CopyEvidence::Names).await
     }
 
     async fn look_for(
         &self,
         ids: Vec<ShardId>,
-        evidence: Evidence,
+        evidence: CopyEvidence,
     ) -> Result<Vec<Presence>, ShardError> {
         let mut found = Vec::with_capacity(ids.len());
         for some in ids.chunks(PRESENCE_IDS) {
@@ -630,11 +566,15 @@ impl Store {
         }
     }
 
-    /// Has a thread look at the file system now and then.
+    /// Has a thread look at the file system now and then, and rewrite a checkpoint that is mostly outdated.
     fn keep_looking(&self) {
         if self.core.drive.wants_look() {
             let drive = self.core.drive.clone();
             self.core.reads.submit(move || drive.look());
+        }
+        if self.core.checkpoint.wants_rewrite() {
+            let checkpoint = self.core.checkpoint.clone();
+            self.core.background.submit(move || checkpoint.rewrite());
         }
     }
 
@@ -703,60 +643,4 @@ fn count(core: &Arc<Core>, done: watch::Sender<bool>) {
             count(&again, done);
         }
     });
-}
-
-/// Where the frames of a shard are.
-struct Place {
-    header: ShardHeader,
-    file: Arc<OpenFile>,
-    frames_offset: u64,
-}
-
-impl Core {
-    fn place(&self, id: &ShardId, wait: bool) -> Result<Place, Trouble> {
-        while let Some(found) = self.segments.find(id, wait)? {
-            match self.segments.file(&found.segment, wait) {
-                Ok(file) => {
-                    let frames_offset = found.entry.frames_offset();
-                    return Ok(Place { header: found.entry.header, file, frames_offset });
-                }
-                // It was moved or deleted meanwhile, and the file removed.
-                Err(Trouble::Gone) => {}
-                Err(trouble) => return Err(trouble),
-            }
-        }
-        let file = self.files.file(id, wait)?;
-        let header = file.header.ok_or(ShardError::NotFound(*id))?;
-        Ok(Place { header, file, frames_offset: RECORD_HEADER_BYTES as u64 })
-    }
-
-    fn read(
-        &self,
-        id: &ShardId,
-        first: u64,
-        count: u64,
-        wait: bool,
-    ) -> Result<Vec<Frame>, Trouble> {
-        let place = self.place(id, wait)?;
-        let last = first.saturating_add(count).min(place.header.frames());
-        if first >= last {
-            return Ok(Vec::new());
-        }
-        const STRIDE: u64 = (limits::FRAME_BYTES + CHECKSUM_BYTES) as u64;
-        let end = (last * STRIDE).min(place.header.stored_len());
-        let start = first * STRIDE;
-        let (len, offset) = ((end - start) as usize, place.frames_offset.saturating_add(start));
-        let now = self.drive.runtime.clock.monotonic();
-        let bytes = match place.file.read_frames(first..last, (len, offset), wait, now) {
-            Ok(bytes) => Bytes::from(bytes),
-            Err(ReadFailure::WouldBlock) => return Err(Trouble::WouldBlock),
-            Err(ReadFailure::Short) => {
-                return Err(ShardError::Corrupt { id: *id, frame: Some(first) }.into());
-            }
-            Err(ReadFailure::Failed(error)) => {
-                return Err(self.drive.read_failed(&place.file.path, offset, &error).into());
-            }
-        };
-        Ok(segments::split_frames(&place.header, first, bytes))
-    }
 }

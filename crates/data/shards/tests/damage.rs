@@ -11,7 +11,8 @@ fn segments(disk: &SimDisk) -> Vec<PathBuf> {
     disk.list(dir).expect("listed").iter().map(|entry| dir.join(&entry.name)).collect()
 }
 
-/// A drive with one sealed segment of 100 shards, two of them deleted; the shards that are left.
+/// A drive with one sealed segment of 100 shards, two of them deleted; the shards that are left. It has no checkpoint,
+/// so the next start reads the segment.
 async fn sealed_drive() -> (SimDisk, Vec<ShardHeader>) {
     let disk = sim_drive(64 << 20, 1);
     let options = shards::StoreOptions { segment_bytes: 64 << 20, ..options() };
@@ -25,6 +26,7 @@ async fn sealed_drive() -> (SimDisk, Vec<ShardHeader>) {
         assert_eq!(store.delete(gone.id).await, Ok(true));
     }
     store.close().await;
+    disk.remove(Path::new(CHECKPOINT)).expect("removed");
     headers.sort_by_key(|header| header.id);
     (disk, headers)
 }
@@ -71,6 +73,7 @@ async fn one_copy_of_the_segment_header_is_enough() {
     drop(store);
     // Without both, nothing in the file can be believed; it is kept, elsewhere.
     assert!(disk.corrupt(path, 512, 1));
+    disk.remove(Path::new(CHECKPOINT)).expect("removed");
     let store = open(&disk, 1).expect("opened");
     assert_eq!(list_all(&store, 50).await, []);
     assert_eq!(store.header(headers[0].id).await, Err(ShardError::NotFound(headers[0].id)));

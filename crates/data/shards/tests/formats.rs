@@ -4,10 +4,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::common::*;
-use runtime::disk::{Disk, SimDisk};
-use shards::codec::{self, RecordBody};
+use runtime::disk::{Disk, SimDisk, Stamp};
+use shards::codec::{self, CheckpointEntry, RecordBody, SavedCount, SavedFooter};
 use shards::{ShardError, ShardHeader, Store};
+use types::{DriveId, SessionId};
 
+const CHECKPOINT_ENTRIES: &[u8] = include_bytes!("golden/checkpoint-v1.bin");
 const DRIVE: &[u8] = include_bytes!("golden/drive-v1.json");
 const SEGMENT: &[u8] = include_bytes!("golden/segment-v1.seg");
 const SHARD_HEADER: &[u8] = include_bytes!("golden/shard-header-v1.bin");
@@ -62,6 +64,34 @@ async fn the_bytes_are_those_in_git() {
         .flat_map(|f| [&f.payload[..], &f.checksum.to_le_bytes()].concat())
         .collect();
     assert!(file[88..] == frames, "the frames follow the header");
+}
+
+#[test]
+fn the_entries_of_a_checkpoint_are_those_in_git() {
+    let drive = identity().drive;
+    let salt = codec::decode_segment_header(SEGMENT).expect("a header").salt;
+    let (front, trailer_bytes) = SEGMENT.split_last_chunk().expect("a trailer");
+    let trailer = codec::decode_trailer(trailer_bytes, salt).expect("a trailer");
+    let table_bytes = &front[trailer.tables_offset as usize..];
+    let tables = codec::decode_tables(&trailer, table_bytes).expect("tables");
+    let stamp = Stamp { len: SEGMENT.len() as u64, modified_ns: 1_767_225_600_123_456_789 };
+    let count = SavedCount { stamp, session: SessionId::new(1), number: 2, shards: 3, bytes: 4 };
+    let entries = [
+        codec::encode_saved_footer(drive, stamp, salt, table_bytes, trailer_bytes),
+        codec::encode_saved_count(drive, &count),
+    ];
+    assert_golden("checkpoint-v1.bin", CHECKPOINT_ENTRIES, &entries.concat());
+
+    let footer = Box::new(SavedFooter { stamp, salt, trailer, tables });
+    let expected = [CheckpointEntry::Segment(footer), CheckpointEntry::Directory(count)];
+    for (bytes, expected) in entries.iter().zip(expected) {
+        assert_eq!(codec::checkpoint_entry_len(bytes), Some(bytes.len()));
+        assert_eq!(codec::decode_checkpoint_entry(drive, bytes), Ok(expected));
+        assert!(codec::decode_checkpoint_entry(DriveId::new(2), bytes).is_err(), "another drive");
+        for len in 0..bytes.len() {
+            assert!(codec::decode_checkpoint_entry(drive, &bytes[..len]).is_err());
+        }
+    }
 }
 
 #[tokio::test]

@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::common::*;
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
-use runtime::disk::{Call, Disk as _, Interposed, Interposer, SimDisk};
+use runtime::disk::{Call, Interposed, Interposer, SimDisk};
 use runtime::{Runtime, SimClock, SimEntropy};
 use shards::{DriveState, Frame, OpenError, ShardError, ShardHeader, Store};
 
@@ -231,7 +231,7 @@ async fn a_large_shard_that_was_deleted_while_it_was_committed_does_not_appear()
         drop(store);
         let store = open(&sim, 2).expect("opened");
         assert_eq!(list_all(&store, 10).await, []);
-        assert!(sim.list(Path::new("/drive/temp")).expect("listed").is_empty());
+        assert!(leftovers(&sim).is_empty());
         put(&store, &header).await.expect("it can be written again");
     }
 }

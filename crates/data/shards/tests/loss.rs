@@ -22,11 +22,6 @@ fn open_with_clock(disk: &SimDisk) -> (Arc<Store>, Arc<SimClock>) {
     (store.expect("opened"), clock)
 }
 
-fn names(disk: &SimDisk, dir: &str) -> Vec<String> {
-    let entries = disk.list(Path::new(dir)).expect("listed");
-    entries.into_iter().map(|entry| entry.name).collect()
-}
-
 #[tokio::test]
 async fn a_write_into_a_drive_that_is_gone_is_not_acknowledged() {
     for (old, new) in [(4000, 4000), (4000, 2_000_000), (2_000_000, 4000), (2_000_000, 2_000_000)] {
@@ -178,5 +173,5 @@ async fn a_directory_of_large_shards_that_vanishes_is_made_again() {
         let found = store.presence(ids).await;
         assert_eq!(found.as_deref(), Ok(&[Presence::Absent, Presence::Whole][..]));
     }
-    assert_eq!(names(&disk, "/drive/temp"), Vec::<String>::new());
+    assert_eq!(leftovers(&disk), Vec::<String>::new());
 }

@@ -2,6 +2,7 @@
 
 mod alone;
 mod check;
+mod checkpoint;
 mod codec;
 mod common;
 mod compact;
@@ -13,5 +14,6 @@ mod hang;
 mod loss;
 mod power_cut;
 mod scrub;
+mod seeks;
 mod store;
 mod walk;

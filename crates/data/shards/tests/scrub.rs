@@ -187,6 +187,7 @@ async fn damaged_headers_and_footers_are_written_again() {
     // Found at the start already.
     for offset in [3, 520].into_iter().chain((footer..size - 128).step_by(301)) {
         assert!(disk.corrupt(&path, offset, 0x40));
+        disk.remove(Path::new(CHECKPOINT)).expect("removed");
         let store = open(&disk, 1).expect("opened");
         assert_eq!(damaged(&store).await, []);
         assert!(contents(&disk, &path) == before, "damage at {offset} of {size}");

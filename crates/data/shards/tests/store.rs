@@ -106,7 +106,7 @@ async fn an_uncommitted_shard_leaves_nothing() {
     drop(store);
     let store = open(&disk, 2).expect("opened again");
     assert_eq!(list_all(&store, 10).await, []);
-    assert!(disk.list(Path::new("/drive/temp")).expect("listed").is_empty());
+    assert!(leftovers(&disk).is_empty());
 }
 
 #[tokio::test]

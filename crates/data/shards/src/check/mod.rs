@@ -21,6 +21,7 @@ use std::sync::Arc;
 
 use runtime::disk::{Disk, Lock};
 
+use crate::checkpoint::CHECKPOINT_NAME;
 use crate::{Identity, OpenError, ShardHeader, ShardId, identity};
 
 /// What is wrong with a drive, apart from its copies.
@@ -245,6 +246,10 @@ impl Check<'_> {
             }
         }
         for entry in self.list("temp") {
+            // The checkpoint is a cache that each start validates, so it can hold no damage.
+            if entry.name == CHECKPOINT_NAME {
+                continue;
+            }
             if entry.name.ends_with(".tmp") {
                 self.counts.temporary += 1;
             } else {

@@ -90,11 +90,6 @@ impl Dirs {
     pub(super) fn behind(&self, from: Bound<DirKey>) -> Vec<DirKey> {
         self.0.lock().range((from, Bound::Unbounded)).map(|(key, _)| *key).collect()
     }
-
-    /// The first from `from` on.
-    pub(super) fn first(&self, from: Bound<DirKey>) -> Option<DirKey> {
-        self.0.lock().range((from, Bound::Unbounded)).next().map(|(key, _)| *key)
-    }
 }
 
 fn make(drive: &Drive, key: DirKey) -> Result<(), ShardError> {

@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use parking_lot::Mutex;
 use runtime::disk::File;
@@ -20,6 +21,13 @@ use crate::{Frame, ShardError, ShardHeader};
 
 /// Frames that may wait for one shard: 4 MiB.
 pub(crate) const QUEUE_FRAMES: usize = 64;
+
+/// A file is preallocated by as much as it has written, within these bounds. So an upload that announces much and sends
+/// little holds little room.
+const EXTENT_MIN_BYTES: u64 = 8 << 20;
+const EXTENT_MAX_BYTES: u64 = 64 << 20;
+/// One preallocation takes at most this part of the room that the shard leaves, so that it never gets a write refused.
+const EXTENT_ROOM_PART: u64 = 16;
 
 /// A large shard on its way to the disk.
 pub(crate) struct LargeFile {
@@ -52,7 +60,9 @@ struct Output {
     file: Box<dyn File>,
     /// Bytes in the file: whole blocks.
     written: u64,
-    /// The bytes that follow them: less than a block.
+    /// The end of what is preallocated.
+    allocated: u64,
+    /// The bytes that follow `written`: less than a block.
     rest: Vec<u8>,
 }
 
@@ -67,6 +77,7 @@ pub(crate) enum Step {
 
 impl LargeFile {
     pub(crate) fn new(files: Arc<Files>, header: ShardHeader, reservation: Reservation) -> Self {
+        files.writers.fetch_add(1, Ordering::Relaxed);
         Self {
             files,
             header,
@@ -186,12 +197,34 @@ impl LargeFile {
         let (blocks, rest) = gather.blocks_and_rest();
         let bytes = blocks.iter().map(|slice| slice.len() as u64).sum();
         self.reservation.advance(bytes)?;
+        if output.written + bytes > output.allocated {
+            self.preallocate(output);
+        }
         write_direct(output.file.as_ref(), &blocks, output.written)
             .map_err(|error| self.files.drive.write_failed("write", &output.path, &error))?;
         output.written += bytes;
         self.files.early_sync.wrote(bytes);
         rest.clone_into(&mut output.rest);
         Ok(())
+    }
+
+    /// Allocates the file's next extent ahead of its writes: files that grow at the same time would otherwise interleave
+    /// their blocks, which costs a spinning disk a seek for each piece. It never reaches beyond the shard's end, so nothing is
+    /// left to give back.
+    fn preallocate(&self, output: &mut Output) {
+        let drive = &self.files.drive;
+        let is_alone = self.files.writers.load(Ordering::Relaxed) == 1;
+        if is_alone || drive.rotates == Some(false) {
+            return;
+        }
+        let rest = file_bytes(self.header.stored_len()) - output.written;
+        let len = output.written.clamp(EXTENT_MIN_BYTES, EXTENT_MAX_BYTES).min(rest);
+        if len > drive.room_bytes().saturating_sub(rest) / EXTENT_ROOM_PART {
+            return;
+        }
+        // A failure costs only speed. If the disk is full or broken, the write reports it.
+        let _ = output.file.preallocate(output.written, len);
+        output.allocated = output.written + len;
     }
 
     fn create(&self) -> Result<Output, ShardError> {
@@ -201,7 +234,8 @@ impl LargeFile {
                 // Where it cannot be done the same writes go through the page cache.
                 file.set_direct(true)
                     .map_err(|error| drive.write_failed("set up", &path, &error))?;
-                Ok(Output { path, file, written: 0, rest: encode_header(&self.header).to_vec() })
+                let rest = encode_header(&self.header).to_vec();
+                Ok(Output { path, file, written: 0, allocated: 0, rest })
             }
             Err(error) => Err(drive.write_failed("create", &path, &error)),
         }
@@ -227,6 +261,12 @@ impl LargeFile {
             drop(output.file);
             let _ = self.files.drive.disk.remove(&output.path);
         }
+    }
+}
+
+impl Drop for LargeFile {
+    fn drop(&mut self) {
+        self.files.writers.fetch_sub(1, Ordering::Relaxed);
     }
 }
 

@@ -415,7 +415,7 @@ impl Appender {
     /// Seals the open segment, if there is one. If that fails, its index stays in memory.
     fn seal(&mut self) {
         let Some(open) = self.open.take() else { return };
-        let ranges = seal(&self.drive, &open.segment, &*open.file, open.tail, &open.dead);
+        let ranges = seal(&self.segments, &open.segment, &*open.file, open.tail, &open.dead);
         self.segments.add_closed(open.segment, &ranges);
     }
 
@@ -521,19 +521,23 @@ pub(crate) fn create(
 
 /// Writes the footer of a segment. If that fails, its index stays in memory. What it holds.
 pub(crate) fn seal(
-    drive: &Drive,
+    segments: &Segments,
     segment: &Segment,
     file: &dyn File,
     tail: Tail,
     dead: &[DeadRecord],
 ) -> Vec<SessionRange> {
+    let drive = &segments.drive;
     let (bytes, index, ranges) = seal_bytes(drive.id, segment, tail.end, dead);
     let written = file
         .write_at(&[io::IoSlice::new(&bytes)], tail.end)
         .map_err(|error| ("write", error))
         .and_then(|()| file.sync().map_err(|error| ("sync", error)));
     match written {
-        Ok(()) => segment.set_index(index),
+        Ok(()) => {
+            segment.set_index(index);
+            segments.save_footer(segment, &bytes);
+        }
         Err((call, error)) => {
             let path = segment_path(&drive.dir, segment.number());
             segment.leave();

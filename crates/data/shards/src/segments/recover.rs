@@ -1,7 +1,7 @@
-//! What a store does with its segments when it opens: reads the footers, scans what was not sealed, and seals
-//! it.
+//! What a store does with its segments when it opens: takes the footers from the checkpoint or reads them, scans what
+//! was not sealed, and seals it.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::Arc;
@@ -15,7 +15,10 @@ use super::{
     segments_dir,
 };
 use crate::cache::OpenFiles;
-use crate::codec::{self, DeadRecord, FooterTables, SEGMENT_RECORDS_OFFSET, Trailer, Undecodable};
+use crate::checkpoint::EntrySubject;
+use crate::codec::{
+    self, DeadRecord, FooterTables, SEGMENT_RECORDS_OFFSET, SavedFooter, Trailer, Undecodable,
+};
 use crate::drive::Drive;
 use crate::{OpenError, ShardError, ShardId, quarantine};
 
@@ -42,11 +45,12 @@ struct Unsealed {
     deletes: Vec<(ShardId, DeadRecord)>,
 }
 
-/// Loads all segments into `segments`. Returns what will append to them.
+/// Loads all segments into `segments`; `saved` has the footers of the checkpoint. Returns what will append to them.
 pub(crate) fn recover(
     drive: &Arc<Drive>,
     segments: &Arc<Segments>,
     cache: &Arc<OpenFiles>,
+    mut saved: HashMap<u64, Box<SavedFooter>>,
 ) -> Result<Appender, OpenError> {
     let dir = segments_dir(&drive.dir);
     drive.disk.create_dir_all(&dir).map_err(|e| OpenError::io("make", &dir, &e))?;
@@ -59,10 +63,12 @@ pub(crate) fn recover(
     let mut aliens: Vec<(u64, OpenError)> = Vec::new();
     for number in numbers {
         segments.used_number(number);
-        if let Some(error) = load_one(drive, segments, number, &mut dead, &mut unsealed)? {
+        let footer = saved.remove(&number);
+        if let Some(error) = load_one(drive, segments, number, footer, &mut dead, &mut unsealed)? {
             aliens.push((number, error));
         }
     }
+    saved.into_keys().for_each(|number| segments.checkpoint.forget(EntrySubject::Segment(number)));
     for (number, error) in aliens {
         // Without any segment of its own, it is the drive's identity that may be wrong.
         if segments.closed().is_empty() {
@@ -91,7 +97,7 @@ pub(crate) fn recover(
     let mut appender = Appender::new(drive.clone(), segments.clone(), cache.clone());
     relog(drive, segments, &mut appender, &unsealed, doubtful)?;
     for item in unsealed {
-        seal(drive, &item);
+        seal(drive, segments, &item);
     }
     appender.retire();
     Ok(appender)
@@ -112,15 +118,15 @@ fn load_one(
     drive: &Drive,
     segments: &Segments,
     number: u64,
+    saved: Option<Box<SavedFooter>>,
     dead: &mut Vec<(Arc<Segment>, DeadRecord)>,
     unsealed: &mut Vec<Unsealed>,
 ) -> Result<Option<OpenError>, OpenError> {
     let path = segment_path(&drive.dir, number);
-    let file = drive.disk.open(&path, false).map_err(|e| OpenError::io("open", &path, &e))?;
-    let (loaded, salt) = load(drive, &*file, number, &path)?;
+    let (loaded, salt) = recall_or_load(segments, number, &path, saved)?;
     match loaded {
         Loaded::Sealed(trailer, mut tables) => {
-            drive.count_many(trailer.shards, trailer.shard_bytes);
+            drive.count_many(trailer.shards.into(), trailer.shard_bytes);
             let (ranges, killed) =
                 (std::mem::take(&mut tables.ranges), std::mem::take(&mut tables.dead));
             let segment = Arc::new(Segment::sealed(number, salt, &trailer, tables));
@@ -163,11 +169,35 @@ fn add_scanned(
     scan: &Scan,
 ) -> Arc<Segment> {
     let entries: BTreeMap<_, _> = scan.entries();
-    let (live, spans) = (entries.len() as u32, ranges(entries.keys()));
+    let (live, spans) = (entries.len() as u64, ranges(entries.keys()));
     drive.count_many(live, entries.values().map(record_bytes).sum());
     let segment = Arc::new(Segment::unsealed(number, salt, entries));
     segments.add_closed(segment.clone(), &spans);
     segment
+}
+
+/// As [`load`], but opens no file that is unchanged since its footer was `saved`.
+fn recall_or_load(
+    segments: &Segments,
+    number: u64,
+    path: &Path,
+    saved: Option<Box<SavedFooter>>,
+) -> Result<(Loaded, u64), OpenError> {
+    let Segments { drive, checkpoint, .. } = segments;
+    // Before the file is read: a later change then makes the stamp void.
+    let stamp = drive.disk.stamp(path).map_err(|e| OpenError::io("open", path, &e))?;
+    if let Some(footer) = saved.filter(|footer| footer.stamp == stamp) {
+        return Ok((Loaded::Sealed(footer.trailer, footer.tables), footer.salt));
+    }
+    checkpoint.forget(EntrySubject::Segment(number));
+    let file = drive.disk.open(path, false).map_err(|e| OpenError::io("open", path, &e))?;
+    let (loaded, salt) = load(drive, &*file, number, path)?;
+    if let Loaded::Sealed(trailer, tables) = &loaded {
+        let mut tail = codec::encode_tables(tables);
+        tail.extend_from_slice(&codec::encode_trailer(trailer, salt));
+        checkpoint.save_footer(stamp, salt, &tail);
+    }
+    Ok((loaded, salt))
 }
 
 /// What the file is, and its salt.
@@ -278,7 +308,7 @@ fn keep_tail(drive: &Drive, item: &Unsealed, path: &Path) -> io::Result<()> {
 
 /// Cuts the torn tail and writes the footer. When that fails the index stays in memory, and the next start
 /// tries again.
-fn seal(drive: &Drive, item: &Unsealed) {
+fn seal(drive: &Drive, segments: &Segments, item: &Unsealed) {
     let path = segment_path(&drive.dir, item.segment.number());
     let dead: Vec<DeadRecord> = item.deletes.iter().map(|(_, record)| *record).collect();
     if let Err(error) = keep_tail(drive, item, &path) {
@@ -295,7 +325,10 @@ fn seal(drive: &Drive, item: &Unsealed) {
         file.sync().map_err(|e| ("sync", e))
     };
     match write() {
-        Ok(()) => item.segment.set_index(index),
+        Ok(()) => {
+            item.segment.set_index(index);
+            segments.save_footer(&item.segment, &bytes);
+        }
         Err((call, error)) => {
             item.segment.leave();
             let _ = drive.write_failed(call, &path, &error);

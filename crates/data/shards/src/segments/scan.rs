@@ -11,8 +11,8 @@ use crate::codec::{
     self, DeadRecord, IndexEntry, RECORD_HEADER_BYTES, Record, RecordBody, SEGMENT_RECORDS_OFFSET,
     Undecodable,
 };
-use crate::frame::{CHECKSUM_BYTES, Frame};
-use crate::{ShardHeader, ShardId};
+use crate::window::Window;
+use crate::{ShardHeader, ShardId, frame};
 
 /// What counts as a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,15 +73,12 @@ pub(crate) fn is_torn_write(
     }))
 }
 
-/// Reads in steps of this many bytes.
-const WINDOW_BYTES: u64 = 4 << 20;
-
 /// Scans the records of segment `number` with this salt.
 ///
 /// # Errors
 /// When the disk fails a read.
 pub(crate) fn scan(file: &dyn File, number: u64, salt: u64, trust: Trust) -> io::Result<Scan> {
-    let mut window = Window { file, file_len: file.len()?, start: 0, bytes: Bytes::new() };
+    let mut window = Window::new(file)?;
     let mut found = Scan { end: SEGMENT_RECORDS_OFFSET, ..Scan::default() };
     let (mut at, mut skipped) = (SEGMENT_RECORDS_OFFSET, 0);
     while at.saturating_add(RECORD_HEADER_BYTES as u64) <= window.file_len {
@@ -93,7 +90,7 @@ pub(crate) fn scan(file: &dyn File, number: u64, salt: u64, trust: Trust) -> io:
                 found.skipped = skipped;
             }
             None => {
-                let next = window.next_magic(at + 8)?;
+                let next = next_magic(&mut window, at + 8)?;
                 skipped += next - at;
                 at = next;
             }
@@ -147,67 +144,22 @@ fn record_at(
     Ok(Some((record, len)))
 }
 
-/// Splits the stored bytes of frames `first..` into frames; those that are not there are left out.
-pub(crate) fn split_frames(header: &ShardHeader, first: u64, mut bytes: Bytes) -> Vec<Frame> {
-    let mut frames = Vec::new();
-    let mut number = first;
-    while number < header.frames() {
-        let len = header.frame_len(number);
-        if bytes.len() < len + CHECKSUM_BYTES {
-            break;
-        }
-        let payload = bytes.split_to(len);
-        let sum = bytes.split_to(CHECKSUM_BYTES);
-        let checksum = sum.first_chunk().map_or(0, |sum| u64::from_le_bytes(*sum));
-        frames.push(Frame { payload, checksum });
-        number += 1;
-    }
-    frames
-}
-
 fn frames_verify(header: &ShardHeader, bytes: Bytes) -> bool {
-    let frames = split_frames(header, 0, bytes);
+    let frames = frame::split(bytes);
     frames.len() as u64 == header.frames()
         && (0..).zip(&frames).all(|(number, frame)| frame.verifies(&header.id, number))
 }
 
-/// A part of the file in memory.
-struct Window<'a> {
-    file: &'a dyn File,
-    file_len: u64,
-    start: u64,
-    bytes: Bytes,
-}
-
-impl Window<'_> {
-    /// The next place from `at` on, in steps of the records' alignment, where a record may begin, or the end of
-    /// what this looked at.
-    fn next_magic(&mut self, at: u64) -> io::Result<u64> {
-        if at.saturating_add(RECORD_HEADER_BYTES as u64) > self.file_len {
-            return Ok(self.file_len);
-        }
-        self.get(at, RECORD_HEADER_BYTES)?;
-        let bytes = self.bytes.get((at - self.start) as usize..).unwrap_or_default();
-        let steps = bytes.chunks_exact(8).position(|chunk| chunk.starts_with(&codec::RECORD_MAGIC));
-        Ok(at + steps.unwrap_or(bytes.len() / 8) as u64 * 8)
+/// The next place from `at` on, in steps of the records' alignment, where a record may begin, or the end of
+/// what this looked at.
+fn next_magic(window: &mut Window<'_>, at: u64) -> io::Result<u64> {
+    if at.saturating_add(RECORD_HEADER_BYTES as u64) > window.file_len {
+        return Ok(window.file_len);
     }
-
-    /// `len` bytes at `at`, which are inside the file.
-    fn get(&mut self, at: u64, len: usize) -> io::Result<Bytes> {
-        let inside = at >= self.start
-            && at.saturating_add(len as u64) <= self.start.saturating_add(self.bytes.len() as u64);
-        if !inside {
-            let rest = self.file_len.saturating_sub(at);
-            let wanted = WINDOW_BYTES.max(len as u64).min(rest);
-            self.bytes = Bytes::from(self.file.read_vec(wanted as usize, at, true)?);
-            self.start = at;
-        }
-        let from = (at - self.start) as usize;
-        match self.bytes.len().checked_sub(from) {
-            Some(have) if have >= len => Ok(self.bytes.slice(from..from + len)),
-            _ => Err(io::ErrorKind::UnexpectedEof.into()),
-        }
-    }
+    window.get(at, RECORD_HEADER_BYTES)?;
+    let bytes = window.rest(at);
+    let steps = bytes.chunks_exact(8).position(|chunk| chunk.starts_with(&codec::RECORD_MAGIC));
+    Ok(at + steps.unwrap_or(bytes.len() / 8) as u64 * 8)
 }
 
 #[cfg(test)]

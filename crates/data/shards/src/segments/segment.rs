@@ -260,13 +260,14 @@ impl Segment {
         all: &Segments,
         wait: bool,
     ) -> Result<Page, Trouble> {
-        let (offset, is_last) = match &*self.index.read() {
+        let (offset, fence, is_last) = match &*self.index.read() {
             Index::Memory(entries) => return Ok(Page::of(entries, floor)),
             Index::Footer { fences, .. } if page >= fences.len() => {
                 return Ok(Page { entries: Vec::new(), is_last: true });
             }
             Index::Footer { pages_offset, fences, .. } => {
-                (pages_offset + (page * PAGE_BYTES) as u64, page + 1 == fences.len())
+                let offset = pages_offset + (page * PAGE_BYTES) as u64;
+                (offset, fences.get(page).copied(), page + 1 == fences.len())
             }
         };
         let bytes = match all.bytes(self, offset, PAGE_BYTES, wait) {
@@ -276,7 +277,10 @@ impl Segment {
         };
         let decoded =
             bytes.and_then(|bytes| codec::decode_page(self.salt, page as u32, &bytes).ok());
-        if let Some(entries) = decoded {
+        // A footer that is written again leaves out dead shards, which shifts the later ones. Fences from before that
+        // would hide shards, so a page must begin with its fence.
+        let is_expected = |entries: &Vec<IndexEntry>| entries.first().map(|e| e.header.id) == fence;
+        if let Some(entries) = decoded.filter(is_expected) {
             return Ok(Page { entries, is_last });
         }
         if !wait {

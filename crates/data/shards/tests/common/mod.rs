@@ -40,6 +40,14 @@ pub fn options() -> StoreOptions {
 
 pub const DIR: &str = "/drive";
 
+pub const CHECKPOINT: &str = "/drive/temp/checkpoint.tmp";
+
+/// The names of unfinished files in `temp/`.
+pub fn leftovers(disk: &SimDisk) -> Vec<String> {
+    let entries = disk.list(Path::new("/drive/temp")).expect("listed");
+    entries.into_iter().map(|entry| entry.name).filter(|name| name != "checkpoint.tmp").collect()
+}
+
 /// A formatted drive on a simulated disk.
 pub fn sim_drive(capacity: u64, seed: u64) -> SimDisk {
     let disk = SimDisk::new(capacity, seed);

@@ -62,7 +62,7 @@ pub(crate) struct Sweep {
     due: Duration,
     is_asked: bool,
     /// What the next round asks of the drives.
-    next_evidence: Evidence,
+    next_evidence: CopyEvidence,
     size: Size,
     done: u64,
     /// Blobs of the last round.
@@ -81,7 +81,7 @@ pub(crate) struct Sweep {
 
 /// What proves that a drive has a copy.
 #[derive(Clone, Copy, Default)]
-enum Evidence {
+enum CopyEvidence {
     #[default]
     Names,
     Headers,
@@ -90,7 +90,7 @@ enum Evidence {
 /// A round under way.
 #[derive(Default)]
 struct Round {
-    evidence: Evidence,
+    evidence: CopyEvidence,
     /// The first record that was not looked at.
     from: Option<Key>,
     blobs: u64,
@@ -128,7 +128,7 @@ impl Sweep {
             round: None,
             due: started + AFTER_START,
             is_asked: false,
-            next_evidence: Evidence::Names,
+            next_evidence: CopyEvidence::Names,
             size: Size::new(PIECE_FIRST, PIECE_MIN, PIECE_MAX),
             done: 0,
             last: None,
@@ -332,7 +332,7 @@ impl Engine {
         }
         // Boxed, so that this rare path does not enlarge the future of every write.
         let blobs = vec![(home.token(), BlobLocation::of(blob))];
-        let looked = self.losses(blobs, Evidence::Headers, RECHECK_PATIENCE).boxed().await;
+        let looked = self.losses(blobs, CopyEvidence::Headers, RECHECK_PATIENCE).boxed().await;
         let copies: Vec<Missed> = looked.losses.into_iter().flat_map(|loss| loss.copies).collect();
         if copies.is_empty() {
             return;
@@ -347,7 +347,7 @@ impl Engine {
     async fn losses(
         &self,
         blobs: Vec<(Token, BlobLocation)>,
-        evidence: Evidence,
+        evidence: CopyEvidence,
         patience: Duration,
     ) -> Looked {
         let mut by_drive: BTreeMap<DriveId, Vec<(usize, CopyPlace)>> = BTreeMap::new();
@@ -390,7 +390,7 @@ impl Engine {
         drive: DriveId,
         places: Vec<(usize, CopyPlace)>,
         blobs: &[(Token, BlobLocation)],
-        evidence: Evidence,
+        evidence: CopyEvidence,
         patience: Duration,
     ) -> Result<Vec<(usize, Missed)>, ShardError> {
         let missed =
@@ -404,8 +404,8 @@ impl Engine {
         };
         let ids: Vec<ShardId> = places.iter().filter_map(id).collect();
         let ask = match evidence {
-            Evidence::Names => self.inner.carrier.listed(drive, ids),
-            Evidence::Headers => self.inner.carrier.presence(drive, ids),
+            CopyEvidence::Names => self.inner.carrier.listed(drive, ids),
+            CopyEvidence::Headers => self.inner.carrier.presence(drive, ids),
         };
         let presences = self.patiently(drive, patience, ask).await?;
         let lost = places.iter().zip(presences).filter_map(|((at, place), presence)| {
@@ -467,7 +467,7 @@ impl Worker for Sweep {
 
     fn round_asked(&mut self) {
         self.is_asked = true;
-        self.next_evidence = Evidence::Headers;
+        self.next_evidence = CopyEvidence::Headers;
     }
 
     fn gauge(&self) -> Gauge {
