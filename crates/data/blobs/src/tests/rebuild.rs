@@ -163,7 +163,7 @@ async fn a_drive_that_fails_costs_its_shard_and_no_other() {
 #[tokio::test]
 async fn reads_grow_with_the_budget_up_to_four_mebibytes_a_shard() {
     let bytes = pattern(2 * 65 * 65_536);
-    for (budget_mib, frames) in [(8, 16), (96, 32), (1024, 64)] {
+    for (budget_mib, frames) in [(16, 16), (96, 32), (1024, 64)] {
         let bench = Bench::with_budget("2+1", 3, budget_mib << 20);
         let mut blob = bench.write(&bytes).await.expect("healthy drives");
         let lost = blob.copies.remove(0);
