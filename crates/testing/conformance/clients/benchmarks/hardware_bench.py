@@ -18,6 +18,7 @@ for variable in list(os.environ):
 os.environ |= {"AWS_ACCESS_KEY_ID": "BENCHMARK", "AWS_SECRET_ACCESS_KEY": os.urandom(16).hex()}
 os.environ |= {"AWS_EC2_METADATA_DISABLED": "true", "UNDERCROFT_SETTINGS": ""}
 
+from benchmarks.hardware.network import isolate  # noqa: E402
 from benchmarks.hardware.rows import ROWS, Row, Simulated, lines_of, measure, title_of  # noqa: E402
 from benchmarks.hardware.spindle import missing_for_spindles  # noqa: E402
 from benchmarks.hardware.trial import Peer  # noqa: E402
@@ -48,12 +49,20 @@ def parse_arguments() -> argparse.Namespace:
     return arguments
 
 
+def needs_network(rows: Sequence[Row], programs: Sequence[Peer | str]) -> bool:
+    return Peer.MINIO in programs and any(row.has_cluster_of_peers for row in rows)
+
+
 def unmet_needs(rows: Sequence[Row], programs: Sequence[Peer | str], rounds: int, scale: float) -> list[str]:
     needs = [f"{it} is no program" for it in programs if isinstance(it, str) and not shutil.which(it)]
     on_spindles = ", ".join(row.name for row in rows if row.simulated is Simulated.SPINDLES)
     if on_spindles:
         needs += [f"the rows on spindles ({on_spindles}) need {it}" for it in missing_for_spindles()]
     tools = ["setpriv", "openssl", *(["minio"] if Peer.MINIO in programs else [])]
+    if needs_network(rows, programs):
+        tools.append("ip")
+        if os.geteuid() != 0:
+            needs.append("MinIO on three machines needs root, for a network namespace")
     needs += [f"{tool} is missing (cargo xtask setup)" for tool in tools if not shutil.which(installed(tool))]
     room_bytes = ROUND_BYTES * max(scale, 0.5) * (rounds + 1) * len(programs)
     if shutil.disk_usage(".").free < room_bytes:
@@ -70,6 +79,8 @@ def main() -> None:
     programs: list[Peer | str] = [*arguments.binaries, *(Peer if arguments.against else ())]
     if needs := unmet_needs(arguments.rows, programs, arguments.rounds, arguments.scale):
         sys.exit("\n  ".join(["cannot measure:", *needs]))
+    if needs_network(arguments.rows, programs):
+        isolate()
     # These signals clean up as Ctrl-C does.
     for cause in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(cause, signal.default_int_handler)
@@ -82,7 +93,7 @@ def main() -> None:
         failures += sum(cell.has_failed for cell in cells)
         for line in lines_of(row, cells):
             print_line(line)
-    print(f"\nA cell has the median of {arguments.rounds} rounds and their range, at the scale {arguments.scale:g}. The object cache is off.")
+    print(f"\nA cell has the median and the range of its rounds (--rounds {arguments.rounds} --scale {arguments.scale:g}). The object cache is off.")
     if arguments.against:
         print("The encrypting MinIO uses SSE-S3, and on three machines TLS. It has one port, so its clients then use TLS too.")
     if failures:

@@ -11,6 +11,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
+from benchmarks.hardware.page_cache import evict, preload
 from benchmarks.hardware.servers import UndercroftMachine
 from benchmarks.hardware.spindle import Spindle, counts_of
 from benchmarks.hardware.trial import Figures, Rounds, Trial, stored_path
@@ -48,7 +49,10 @@ def poll(is_done: Callable[[], object], what: str) -> float:
 
 
 def paused_downloads(trial: Trial) -> Rounds:
-    """Divides the length of an object by the server's read calls during its GET."""
+    """Divides the length of an object by the server's read calls during its GET.
+
+    Every download begins with a cold cache, because cached bytes take a path without read-ahead.
+    """
     # No window of read-ahead and no socket buffer holds a whole object.
     size = 64 * MIB
     objects = 4
@@ -60,6 +64,7 @@ def paused_downloads(trial: Trial) -> Rounds:
         return int(re.findall(r"syscr: (\d+)", Path(f"/proc/{machine.pid}/io").read_text())[0])
 
     def read_kib() -> float:
+        evict(machine.drives)
         time.sleep(1)
         before = read_calls()
         machine.ask("GET", stored_path("", objects))
@@ -69,6 +74,8 @@ def paused_downloads(trial: Trial) -> Rounds:
         alone = read_kib()
         with contextlib.ExitStack() as downloads:
             for number in range(paused):
+                if number % objects == 0:
+                    evict(machine.drives)
                 wire = downloads.enter_context(sigv4.Wire(machine.host))
                 wire.send_head(machine.request("GET", stored_path("", number % objects)))
                 status = wire.reader.readline()
@@ -137,8 +144,7 @@ def repair_with_heads(trial: Trial) -> Rounds:
         machine.await_health()
         return blobs / seconds
 
-    # The first repair brings the other shards into the page cache.
-    rate(contextlib.nullcontext())
+    preload(machine.drives)
     while True:
         alone = rate(contextlib.nullcontext())
         disturbed = rate(trickle(machine))
@@ -153,8 +159,7 @@ def repair_on_spindles(trial: Trial) -> Rounds:
     trial.fill([machine], "", count=blobs, size=8 * MIB, streams=8)
     while True:
         lose_drive(machine)
-        for spindle in spindles:
-            spindle.evict()
+        evict(machine.drives)
         bytes_before = machine.metric(REPAIRED_BYTES)
         counts_before = counts_of(spindles)
         seconds = repair_seconds(machine, blobs)
@@ -208,8 +213,7 @@ def cold_read(trial: Trial) -> Rounds:
     for round_number in itertools.count():
         prefix = f"{round_number}/"
         trial.fill([machine], prefix, count=uploads, size=24 * MIB, streams=uploads)
-        for spindle in spindles:
-            spindle.evict()
+        evict(machine.drives)
         await_idle(spindles)
         seeks = []
         milliseconds = []

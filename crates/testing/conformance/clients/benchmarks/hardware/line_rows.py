@@ -11,9 +11,9 @@ from benchmarks.hardware.servers import BUCKET
 from benchmarks.hardware.trial import Rounds, Trial
 from harness.feeds import LIMIT_S, client
 
-LADDER_MS = (150, 250, 500, 1000, 3000)
+LADDER_MS = (150, 300, 500, 3000)
 # A lease that the slower line no longer renews expires within this time.
-QUIET_S = 3
+QUIET_S = 6
 WRITE_LIMIT_S = 12
 # Long enough to drown the processor time of a request, and short enough for every release.
 COUNTING_ROUND_TRIP_S = 0.12

@@ -5,6 +5,7 @@ import itertools
 import time
 from collections.abc import Sequence
 
+from benchmarks.hardware.page_cache import preload
 from benchmarks.hardware.servers import BUCKET, Machine
 from benchmarks.hardware.trial import Figures, Rounds, Trial
 from harness.common import MIB
@@ -17,10 +18,7 @@ def large_objects(trial: Trial, machines: Sequence[Machine], operations: Sequenc
     """Moves objects of 64 MiB in two streams. Reads come from the page cache."""
     objects = trial.scaled(8, least=2)
     trial.fill(machines, "read/", count=objects, size=LARGE_BYTES, streams=2)
-    # Direct writes bypass the page cache.
-    for path in (path for machine in machines for drive in machine.drives for path in drive.rglob("*")):
-        if path.is_file() and path.stat().st_size > MIB:
-            path.read_bytes()
+    preload(drive for machine in machines for drive in machine.drives)
     load = [f"--size={LARGE_BYTES}", "--concurrency=2", f"--duration={trial.run_ms()}ms"]
     flags = {"GET": ["--op=get", "--prefix=read/", "--prepared", f"--objects={objects}"], "PUT": ["--op=put"]}
     for turn in itertools.count():

@@ -27,6 +27,7 @@ class Row:
     rounds: Callable[[Trial], Rounds]
     simulated: Simulated | None = None
     peers: Sequence[Peer] = ()
+    has_cluster_of_peers: bool = False
 
 
 BOTH = tuple(Peer)
@@ -39,8 +40,14 @@ ROWS = [
     Row("start", "a start at 100 times the files", drive_rows.start, Simulated.SPINDLES),
     Row("cold-read", "cold GET of 24 MiB after 16 concurrent uploads", drive_rows.cold_read, Simulated.SPINDLES, BOTH),
     Row("round-trips", "round trips on a follower", line_rows.round_trips, Simulated.LINE),
-    Row("three-machines", "three machines, 64 MiB", load_rows.three_machines, peers=BOTH),
-    Row("three-machines-tls", "three machines, 64 MiB, TLS to clients", load_rows.three_machines_with_tls, peers=[Peer.ENCRYPTING_MINIO]),
+    Row("three-machines", "three machines, 64 MiB", load_rows.three_machines, peers=BOTH, has_cluster_of_peers=True),
+    Row(
+        "three-machines-tls",
+        "three machines, 64 MiB, TLS to clients",
+        load_rows.three_machines_with_tls,
+        peers=[Peer.ENCRYPTING_MINIO],
+        has_cluster_of_peers=True,
+    ),
     Row("one-machine", "one machine, 64 MiB", load_rows.one_machine, peers=BOTH),
     Row("neighbour", "PUT of 4 KiB next to 64 greedy connections", load_rows.neighbour),
     Row("fork", "a fork of a million keys", load_rows.fork),

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from benchmarks.hardware.line import DelayedLine
+from benchmarks.hardware.network import LOOPBACK, PRIVATE_ADDRESS
 from benchmarks.hardware.spindle import output_of
 from harness import sigv4
 from harness.common import ROOT
@@ -27,7 +28,7 @@ STEADY_S = 3
 
 @dataclasses.dataclass(frozen=True)
 class Certificate:
-    """A self-signed certificate for 127.0.0.1, in the folders that MinIO prescribes."""
+    """A self-signed certificate for both addresses, in the folders that MinIO prescribes."""
 
     folder: Path
 
@@ -42,7 +43,7 @@ class Certificate:
     def create(self) -> None:
         (self.folder / "CAs").mkdir(parents=True)
         key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", self.private]
-        extensions = ["-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=critical,CA:FALSE"]
+        extensions = ["-addext", f"subjectAltName=IP:{LOOPBACK},IP:{PRIVATE_ADDRESS}", "-addext", "basicConstraints=critical,CA:FALSE"]
         output_of("openssl", "req", "-x509", "-subj", "/CN=measured", *key, *extensions, "-out", self.public)
         (self.folder / "CAs/public.crt").write_bytes(self.public.read_bytes())
 
@@ -50,14 +51,15 @@ class Certificate:
 class Machine:
     """One process of a server. It ends when `stack` closes."""
 
-    def __init__(self, stack: contextlib.ExitStack, folder: Path, drives: Sequence[Path], tls: Certificate | None) -> None:
+    def __init__(self, stack: contextlib.ExitStack, folder: Path, drives: Sequence[Path], tls: Certificate | None, address: str = LOOPBACK) -> None:
         for path in (folder, *drives):
             path.mkdir(parents=True, exist_ok=True)
         self.folder = folder
         self.drives = drives
         self.tls = tls
         self.port = reserve_port(stack)
-        self.host = f"127.0.0.1:{self.port}"
+        self.address = address
+        self.host = f"{address}:{self.port}"
         self.url = f"{'https' if tls else 'http'}://{self.host}"
         self.log = folder / "log"
         self.pid = 0
@@ -82,9 +84,9 @@ class Machine:
         assert not self.has_ended(), f"ended: {self.log_tail()}"
         if self.tls:
             trust = ssl.create_default_context(cafile=self.tls.public)
-            connection: http.client.HTTPConnection = http.client.HTTPSConnection("127.0.0.1", port, context=trust, timeout=LIMIT_S)
+            connection: http.client.HTTPConnection = http.client.HTTPSConnection(self.address, port, context=trust, timeout=LIMIT_S)
         else:
-            connection = http.client.HTTPConnection("127.0.0.1", port, timeout=LIMIT_S)
+            connection = http.client.HTTPConnection(self.address, port, timeout=LIMIT_S)
         with contextlib.closing(connection), contextlib.suppress(ConnectionError):
             connection.request("GET", path)
             reply = connection.getresponse()
@@ -118,8 +120,8 @@ class UndercroftMachine(Machine):
         self.data_flags = [f"--data={drive}" for drive in drives]
         self.flags = [
             f"--s3-listen={self.host}",
-            f"--admin-listen=127.0.0.1:{self.admin_port}",
-            f"--tables-listen=127.0.0.1:{self.tables_port}",
+            f"--admin-listen={LOOPBACK}:{self.admin_port}",
+            f"--tables-listen={LOOPBACK}:{self.tables_port}",
             "--console-listen=off",
             "--object-cache=0",
             "--keep-free=0",
@@ -162,7 +164,7 @@ class UndercroftCluster:
         self.machines = machines
         self.lines: list[DelayedLine] = []
         for machine in machines:
-            address = f"127.0.0.1:{reserve_port(stack)}"
+            address = f"{LOOPBACK}:{reserve_port(stack)}"
             url = f"grpc://{address}"
             if has_lines:
                 line = DelayedLine(url)

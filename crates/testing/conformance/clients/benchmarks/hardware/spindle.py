@@ -64,7 +64,9 @@ class Spindle:
 
         # Both have their own session, because Ctrl-C must not end them under a mounted file system.
         command = [sys.executable, "-B", "-m", "benchmarks.hardware.disk_file", image, self.counts_file, file]
-        disk = subprocess.Popen(command, stdin=subprocess.DEVNULL, start_new_session=True)
+        log = folder / "log"
+        with log.open("wb") as errors:
+            disk = subprocess.Popen(command, stdin=subprocess.DEVNULL, stderr=errors, start_new_session=True)
         stack.callback(disk.wait, LIMIT_S)
         command = ["sh", "-c", UNMOUNT, "sh", self.mount_point, file]
         guard = subprocess.Popen(command, stdin=subprocess.PIPE, stderr=subprocess.DEVNULL, start_new_session=True)
@@ -75,7 +77,7 @@ class Spindle:
             # It would mount its file after the guard has ended.
             disk.terminate()
             raise
-        assert disk.poll() is None, "the FUSE file cannot be mounted"
+        assert disk.poll() is None, f"the FUSE file cannot be mounted:\n{log.read_text()}"
 
         self.device = output_of("losetup", "--find", "--show", "--direct-io=on", file)
         # While the device is open, `--detach` only marks it to be detached at its last close.
@@ -94,17 +96,6 @@ class Spindle:
         """Drops the cached inodes and directories too, as a reboot does."""
         output_of("umount", self.mount_point)
         self.mount()
-
-    def evict(self) -> None:
-        """Drops the contents of all files from the page cache. Inodes and directories stay."""
-        output_of("sync", "--file-system", self.mount_point)
-        for folder, _, names in os.walk(self.mount_point):
-            for path in (Path(folder, name) for name in names):
-                # The server deletes files meanwhile, and has sockets here.
-                with contextlib.suppress(FileNotFoundError):
-                    if path.is_file():
-                        with path.open("rb") as file:
-                            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
     def counts(self) -> DiskCounts:
         return DiskCounts(*DiskCounts.LAYOUT.unpack(self.counts_file.read_bytes()))

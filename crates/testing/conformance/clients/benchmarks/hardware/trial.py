@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
+from benchmarks.hardware.network import PRIVATE_ADDRESS
 from benchmarks.hardware.servers import BUCKET, Certificate, Machine, UndercroftCluster, UndercroftMachine, start_minio
 from benchmarks.hardware.spindle import COMMAND_LIMIT_S, Spindle, output_of
 
@@ -87,7 +88,10 @@ class Trial:
             return self.undercroft_cluster(has_lines=False, tls=self.certificate() if clients_use_tls else None).machines
         encrypts = self.program is Peer.ENCRYPTING_MINIO
         tls = self.certificate() if encrypts or clients_use_tls else None
-        machines = [Machine(self.stack, self.new_path(), self.drives(DRIVES_PER_MACHINE), tls) for _ in range(MACHINES)]
+        machines = [
+            Machine(self.stack, self.new_path(), self.drives(DRIVES_PER_MACHINE), tls, PRIVATE_ADDRESS)
+            for _ in range(MACHINES)
+        ]
         start_minio(machines, encrypts=encrypts)
         return machines
 
