@@ -392,6 +392,44 @@ async fn a_move_to_replicas_that_stops_at_any_step_is_done_again() {
     }
 }
 
+/// Holds each listing of a `segments` directory until all drives have begun theirs.
+struct ListingBarrier {
+    drives_left: std::sync::Mutex<usize>,
+    changed: std::sync::Condvar,
+}
+
+impl Interposer for ListingBarrier {
+    fn intercept<T>(
+        &self,
+        call: Call,
+        path: &Path,
+        inner: impl FnOnce() -> std::io::Result<T>,
+    ) -> std::io::Result<T> {
+        if call == Call::List && path.ends_with("segments") {
+            let mut left = self.drives_left.lock().expect("no panic");
+            *left = left.saturating_sub(1);
+            self.changed.notify_all();
+            let waited = self.changed.wait_timeout_while(left, CLOSE_DEADLINE, |left| *left > 0);
+            if waited.expect("no panic").1.timed_out() {
+                return Err(std::io::Error::other("the other drives wait for this one"));
+            }
+        }
+        inner()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn drives_open_in_parallel() {
+    let place = Place { replicas: Some(1), ..Place::new() };
+    close(place.dev(Some(3)).await.expect("a first start")).await;
+    let barrier = ListingBarrier { drives_left: 3.into(), changed: Default::default() };
+    let mode = Mode::Dev { dir: place.root.path().to_owned(), nodes: None };
+    let opened = place.open_on(&mode, Interposed::new(RealDisk, Arc::new(barrier))).await;
+    let cluster = opened.expect("a second start");
+    assert_eq!(cluster.missing(), 0, "{:?}", cluster.notes);
+    close(cluster).await;
+}
+
 /// From the moment at which the marker says that the replicas count, so many syncs of its directory fail.
 struct Unsynced {
     meta: PathBuf,

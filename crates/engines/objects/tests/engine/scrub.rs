@@ -215,6 +215,23 @@ fn flip_in_segments(world: &World, drive: DriveId, bytes: &[u8]) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn only_a_sweep_that_an_operator_asks_for_reads_headers() {
+    let world = World::new().await;
+    world.put("large", &bytes(FILES, 1)).await;
+    let shards = shards(&world).await;
+    let [missing, damaged] = [shards[0], shards[1]].map(|(drive, header)| (drive, header.id));
+    std::fs::remove_file(file(&world, missing.0, missing.1)).expect("removed");
+    flip(&file(&world, damaged.0, damaged.1), 12);
+    let scrubber = Scrubber::new(&world).await;
+    scrubber.engine.sweep();
+    run(&mut *scrubber.worker("sweep")).await;
+    let found = scrubber.engine.scrub_metrics();
+    assert_eq!((found.missing, found.corrupt), (1, 0));
+    scrubber.round("sweep").await;
+    assert_eq!(scrubber.engine.scrub_metrics().corrupt, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn every_kind_of_damage_is_found_and_filed_and_nothing_else() {
     let world = World::new().await;
     for n in 0..6_u64 {
