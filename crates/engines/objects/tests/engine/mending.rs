@@ -125,7 +125,9 @@ impl net::interpose::Interposer for FirstWave {
             self.created.fetch_add(1, Ordering::SeqCst);
         } else if call == Call::Read {
             // Lets every other running job reach its first read.
-            tokio::task::yield_now().await;
+            for _ in 0..10 {
+                tokio::task::yield_now().await;
+            }
             self.at_first_read.get_or_init(|| self.created.load(Ordering::SeqCst));
         }
     }
