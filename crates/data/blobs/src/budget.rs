@@ -14,6 +14,8 @@ use super::slabs::{SLAB_BYTES, Slab, SlabPool};
 const WAIT: Duration = Duration::from_secs(5);
 /// The grain of the budget.
 const UNIT_BYTES: usize = 1024;
+/// A window of a read takes at most one of this many parts of the extras that are left.
+const WINDOW_PARTS: usize = 4;
 
 tokio::task_local! {
     static CLAIMANT: Claimant;
@@ -111,6 +113,16 @@ impl Budget {
     pub fn try_extra(&self, bytes: usize) -> Option<Held> {
         let permit = self.units.try_spare(self.units_of(bytes), self.total / 2)?;
         Some(Held { _permit: permit })
+    }
+
+    /// The largest window that a read may take now. It shrinks as the extras run out, so that later reads get some too.
+    pub(crate) fn window_max_bytes(&self) -> usize {
+        self.units.available().saturating_sub(self.total / 2) * UNIT_BYTES / WINDOW_PARTS
+    }
+
+    /// Whether less than half of the extras is left.
+    pub(crate) fn is_short(&self) -> bool {
+        self.units.available() < self.total - self.total / 4
     }
 
     /// Takes a slab within [`Self::slab_share_bytes`].

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use erasure::Geometry;
-use futures::future::join_all;
-use net::{DriveState, ShardTransport};
+use net::ShardTransport;
 use parking_lot::{Mutex, RwLock};
 use placement::DriveTier;
 use runtime::Clock;
 use types::{BlobId, DriveId};
 
 use crate::error::StoreError;
+use crate::states::{DriveStates, Known};
 use crate::topology::Topology;
 
 /// Once enough shards have taken a step, the others have this long to follow, or are left behind.
@@ -21,8 +21,8 @@ const GRACE: Duration = Duration::from_secs(2);
 const SHORT_GRACE: Duration = Duration::from_millis(50);
 /// How long that moment is.
 const STRAGGLER_FOR: Duration = Duration::from_secs(10);
-/// How long an answer about the drives' states is used again.
-const FRESH: Duration = Duration::from_secs(1);
+/// The whole grace grows by this many round trips: a step first drains what the line holds.
+const GRACE_ROUND_TRIPS: u32 = 4;
 
 /// A storage class's demands on a blob. The blob keeps them, whatever becomes of the class.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -33,24 +33,14 @@ pub struct BlobSpec {
     pub tier: DriveTier,
 }
 
-/// The drives of the layout that counts and, remembered for a moment, how they are.
+/// The drives of the layout that counts and their states.
 pub(crate) struct Drives {
-    carrier: Arc<dyn ShardTransport>,
     clock: Arc<dyn Clock>,
     topology: RwLock<Arc<Topology>>,
-    states: Mutex<Option<Known>>,
+    states: Arc<DriveStates>,
     /// Drives that did not come along within the whole grace, and until when (on the monotonic clock) nobody
     /// waits so long for them again.
     stragglers: Mutex<HashMap<DriveId, Duration>>,
-}
-
-#[derive(Clone)]
-struct Known {
-    at: Duration,
-    /// Whose drives these are.
-    topology: Arc<Topology>,
-    up: Arc<HashSet<DriveId>>,
-    full: usize,
 }
 
 /// Where a blob goes. Asking again for a replacement takes what has failed meanwhile into account.
@@ -72,10 +62,9 @@ impl Drives {
         topology: Topology,
     ) -> Self {
         Self {
-            carrier,
+            states: DriveStates::new(carrier, clock.clone()),
             clock,
             topology: RwLock::new(Arc::new(topology)),
-            states: Mutex::new(None),
             stragglers: Mutex::default(),
         }
     }
@@ -102,7 +91,20 @@ impl Drives {
         asked: BlobSpec,
         failed: &HashSet<DriveId>,
     ) -> Result<Choice, StoreError> {
-        let known = self.known().await;
+        let known = self.states.recent(self.topology()).await;
+        if let Ok(choice) = Self::choose_among(known, blob, asked, failed) {
+            return Ok(choice);
+        }
+        // Drives may have come back since their last answers.
+        Self::choose_among(self.states.confirmed(self.topology()).await, blob, asked, failed)
+    }
+
+    fn choose_among(
+        known: Known,
+        blob: BlobId,
+        asked: BlobSpec,
+        failed: &HashSet<DriveId>,
+    ) -> Result<Choice, StoreError> {
         let (topology, layout) = (&known.topology, &known.topology.layout);
         let usable = |drive| known.up.contains(&drive) && !failed.contains(&drive);
         let Some(geometry) = topology.writable(asked, usable) else {
@@ -147,14 +149,24 @@ impl Drives {
 
     /// Makes the next choice ask all drives again: one of them was not as it was thought to be.
     pub(crate) fn forget(&self) {
-        *self.states.lock() = None;
+        self.states.forget();
+    }
+
+    /// The last measured round trips to `drives`; zero where none is known. Starts probes if they are old.
+    pub(crate) fn round_trips(&self, drives: &[DriveId]) -> Vec<Duration> {
+        self.states.measure(&self.topology());
+        drives.iter().map(|drive| self.states.round_trip(*drive)).collect()
     }
 
     /// How long to wait for these drives, now that enough others are done.
-    pub(crate) fn grace(&self, mut drives: impl Iterator<Item = DriveId>) -> Duration {
+    pub(crate) fn grace(&self, drives: impl Iterator<Item = DriveId>) -> Duration {
         let (stragglers, now) = (self.stragglers.lock(), self.clock.monotonic());
         let is_straggler = |drive| stragglers.get(&drive).is_some_and(|&until| now < until);
-        if drives.all(is_straggler) { SHORT_GRACE } else { GRACE }
+        let grace_of = |drive| match is_straggler(drive) {
+            true => SHORT_GRACE + self.states.round_trip(drive),
+            false => GRACE + GRACE_ROUND_TRIPS * self.states.round_trip(drive),
+        };
+        drives.map(grace_of).max().unwrap_or(SHORT_GRACE)
     }
 
     /// This drive was left behind after a step that had begun `ago`; only who had the whole grace counts.
@@ -168,32 +180,5 @@ impl Drives {
     /// This drive has made a shard durable in time.
     pub(crate) fn came_along(&self, drive: DriveId) {
         self.stragglers.lock().remove(&drive);
-    }
-
-    async fn known(&self) -> Known {
-        let (now, topology) = (self.clock.monotonic(), self.topology());
-        let is_fresh = |known: &Known| {
-            now.saturating_sub(known.at) < FRESH && Arc::ptr_eq(&known.topology, &topology)
-        };
-        let known = self.states.lock().clone();
-        if let Some(known) = known.filter(is_fresh) {
-            return known;
-        }
-        let states = join_all(
-            topology
-                .layout
-                .active()
-                .map(|drive| async { (drive.id, self.carrier.status(drive.id).await.state) }),
-        );
-        let states = states.await;
-        let up = states.iter().filter(|(_, state)| *state == DriveState::Up);
-        let known = Known {
-            at: now,
-            up: Arc::new(up.map(|(drive, _)| *drive).collect()),
-            full: states.iter().filter(|(_, state)| *state == DriveState::Full).count(),
-            topology,
-        };
-        *self.states.lock() = Some(known.clone());
-        known
     }
 }

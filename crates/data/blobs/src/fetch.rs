@@ -11,11 +11,17 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use net::{Frame, ShardError, ShardId};
+use parking_lot::Mutex;
+use tokio::sync::OnceCell;
 use tracing::field::display;
 use tracing::{Instrument as _, Span, debug, error, warn};
 use types::BlobId;
 
+use super::distance::Distance;
+use super::latency::ReadKind;
 use super::plan::{Ask, Grid, Next, Trust};
+use super::states::SLOW_ROUND_TRIP;
+use super::window::Window;
 use super::{Damage, DamageKind, Inner, OnDamage, Relocate, ShardCopy, StoredBlob};
 use crate::error::ReadError;
 use crate::spans;
@@ -25,19 +31,28 @@ const AVOID_WINDOWS: u32 = 16;
 /// A drive that has not answered a read by now will not.
 const READ_MAX: Duration = Duration::from_secs(30);
 
-/// Fetches windows of one blob, one after the other, and remembers what it learns about the shards.
+/// Fetches windows of one blob, one after the other, and remembers what it learns about the shards. Clones fetch side by
+/// side, and each learns for itself.
+#[derive(Clone)]
 pub(crate) struct Fetcher {
     store: Arc<Inner>,
     id: BlobId,
     shape: BlobShape,
     codec: Codec,
     shards: Vec<Shard>,
-    on_damage: OnDamage,
-    /// `None` once it has been used.
-    relocate: Option<Relocate>,
+    callbacks: Arc<Callbacks>,
+    has_relocated: bool,
     /// The true copies could not be looked up: what is missing may just be elsewhere, or the blob deleted.
     unsure: bool,
     has_waited: bool,
+}
+
+/// What all clones of a fetcher call only once.
+struct Callbacks {
+    on_damage: OnDamage,
+    reported: Mutex<Vec<ShardCopy>>,
+    relocate: Option<Relocate>,
+    relocated: OnceCell<Option<Vec<ShardCopy>>>,
 }
 
 /// What a read knows of one shard.
@@ -48,13 +63,13 @@ struct Shard {
     out: Option<DamageKind>,
     /// Windows for which it is asked last.
     avoid: u32,
-    reported: bool,
 }
 
 /// A read under way.
 struct Pending {
     ask: Ask,
     since: Duration,
+    late_after: Duration,
     span: Span,
 }
 
@@ -84,14 +99,20 @@ impl Fetcher {
                 shard.place = Some(copy);
             }
         }
+        let callbacks = Callbacks {
+            on_damage,
+            reported: Mutex::default(),
+            relocate,
+            relocated: OnceCell::new(),
+        };
         Self {
             store,
             id: blob.id,
             shape,
             codec,
             shards,
-            on_damage,
-            relocate,
+            callbacks: Arc::new(callbacks),
+            has_relocated: false,
             unsure: false,
             has_waited: false,
         }
@@ -110,15 +131,37 @@ impl Fetcher {
         self.has_waited
     }
 
+    /// Whether a whole stripe needs a shard from behind a slow line.
+    pub(crate) fn is_behind_slow_line(&self) -> bool {
+        let usable = self.shards.iter().filter(|shard| shard.out.is_none());
+        let drives = usable.filter_map(|shard| shard.place).map(|place| place.drive);
+        let (local, remote): (Vec<_>, Vec<_>) =
+            drives.partition(|drive| self.store.carrier.is_local(*drive));
+        let needed = self.shape.geometry.data().saturating_sub(local.len());
+        if needed == 0 {
+            return false;
+        }
+        let round_trips = self.store.drives.round_trips(&remote);
+        round_trips.into_iter().filter(|time| *time < SLOW_ROUND_TRIP).count() < needed
+    }
+
     /// The bytes of `range` that lie in `stripes`, verified, in order.
     pub(crate) async fn fetch(
         &mut self,
         stripes: Range<u64>,
         range: &Range<u64>,
     ) -> Result<VecDeque<Bytes>, ReadError> {
+        self.window(stripes, range).await?.collect()
+    }
+
+    /// The same, decoded piece by piece.
+    pub(crate) async fn window(
+        &mut self,
+        stripes: Range<u64>,
+        range: &Range<u64>,
+    ) -> Result<Window, ReadError> {
         let mut grid = self.grid(&stripes, range);
         let clock = self.store.runtime.clock.clone();
-        let late_after = self.store.latency.late_after();
         let mut running = Running::new();
         let mut pending: Vec<Pending> = Vec::new();
         let mut timer = clock.sleep(READ_MAX);
@@ -133,7 +176,7 @@ impl Fetcher {
                         self.start(ask, stripes.start, &mut grid, &running, &mut pending);
                     }
                     let now = clock.monotonic();
-                    timer = clock.sleep(next_look(&pending, now, late_after, &grid));
+                    timer = clock.sleep(next_look(&pending, now, &grid));
                 }
             }
             tokio::select! {
@@ -144,13 +187,23 @@ impl Fetcher {
                 }
                 () = &mut timer => {
                     let now = clock.monotonic();
-                    self.judge(&mut pending, now, late_after, &mut grid);
-                    timer = clock.sleep(next_look(&pending, now, late_after, &grid));
+                    self.judge(&mut pending, now, &mut grid);
+                    timer = clock.sleep(next_look(&pending, now, &grid));
                 }
             }
         }
         self.remember_late(&pending, &grid);
-        self.assemble(&grid, stripes, range)
+        Ok(Window {
+            blob: self.id,
+            shape: self.shape,
+            codec: self.codec.clone(),
+            pool: self.store.frame_pools.of(self.id),
+            grid,
+            range: range.clone(),
+            first: stripes.start,
+            stripes,
+            pieces: VecDeque::new(),
+        })
     }
 
     fn grid(&mut self, stripes: &Range<u64>, range: &Range<u64>) -> Grid {
@@ -177,9 +230,15 @@ impl Fetcher {
             (Some(_), None) => Trust::Good,
         });
         let mut grid = Grid::new(rows, wanted, trust.collect());
-        let places = self.shards.iter().filter_map(|shard| shard.place);
-        let local = places.filter(|place| self.store.carrier.is_local(place.drive));
-        local.for_each(|place| grid.set_local(usize::from(place.index)));
+        let carrier = &*self.store.carrier;
+        let zone = self.store.own_zone.drives(&self.store.drives.topology().layout, carrier, now);
+        for place in self.shards.iter().filter_map(|shard| shard.place) {
+            if carrier.is_local(place.drive) {
+                grid.set_distance(usize::from(place.index), Distance::Machine);
+            } else if zone.contains(&place.drive) {
+                grid.set_distance(usize::from(place.index), Distance::Zone);
+            }
+        }
         grid
     }
 
@@ -198,7 +257,8 @@ impl Fetcher {
         let (carrier, clock) = (self.store.carrier.clone(), self.store.runtime.clock.clone());
         let since = clock.monotonic();
         let span = spans::shard_read(place.drive, place.index, ask.stripes.len());
-        pending.push(Pending { ask: ask.clone(), since, span: span.clone() });
+        let late_after = self.store.latency.late_after(kind_of(&ask, grid));
+        pending.push(Pending { ask: ask.clone(), since, late_after, span: span.clone() });
         let id = self.shard_id(place);
         running.push(Box::pin(async move {
             let (first, count) = (base + ask.stripes.start as u64, ask.stripes.len() as u32);
@@ -222,9 +282,9 @@ impl Fetcher {
             Ok(frames) => {
                 // Reads from the page cache would make every read of a disk seem late.
                 if has_waited {
-                    self.store.latency.record(took);
+                    self.store.latency.record(kind_of(&ask, grid), took);
                 }
-                self.store.latency.answered(place.drive, took);
+                self.store.latency.answered(place.drive, kind_of(&ask, grid), took);
                 self.verify(frames, &ask, place, base, grid);
             }
             Err(error) => {
@@ -292,9 +352,8 @@ impl Fetcher {
         }
     }
 
-    fn report(&mut self, copy: ShardCopy, kind: DamageKind) {
-        let Some(shard) = self.shards.get_mut(usize::from(copy.index)) else { return };
-        if !std::mem::replace(&mut shard.reported, true) {
+    fn report(&self, copy: ShardCopy, kind: DamageKind) {
+        if self.callbacks.is_first_report(copy) {
             match kind {
                 // Said once for the drive, not for each of its shards.
                 DamageKind::Away => {
@@ -304,14 +363,18 @@ impl Fetcher {
                     warn!(blob = %self.id, index = copy.index, drive = %copy.drive, ?kind, "a shard could not be used");
                 }
             }
-            (self.on_damage)(self.id, Damage { copy, kind });
+            (self.callbacks.on_damage)(self.id, Damage { copy, kind });
         }
     }
 
     /// Looks the copies up again, once. Whether any shard is elsewhere than was thought.
     async fn relocated(&mut self, grid: &mut Grid) -> bool {
-        let Some(relocate) = self.relocate.take() else { return false };
-        let Some(copies) = relocate(self.id).await else {
+        let Some(relocate) = &self.callbacks.relocate else { return false };
+        if std::mem::replace(&mut self.has_relocated, true) {
+            return false;
+        }
+        let copies = self.callbacks.relocated.get_or_init(|| relocate(self.id)).await;
+        let Some(copies) = copies.clone() else {
             self.unsure = true;
             return false;
         };
@@ -329,21 +392,15 @@ impl Fetcher {
     }
 
     /// Marks what is late, and gives up what will not come.
-    fn judge(
-        &mut self,
-        pending: &mut Vec<Pending>,
-        now: Duration,
-        late_after: Duration,
-        grid: &mut Grid,
-    ) {
-        for Pending { ask, since, span } in pending.iter() {
+    fn judge(&mut self, pending: &mut Vec<Pending>, now: Duration, grid: &mut Grid) {
+        for Pending { ask, since, late_after, span } in pending.iter() {
             let waited = now.saturating_sub(*since);
             if waited >= READ_MAX {
                 ask.stripes.clone().for_each(|row| grid.lost(ask.shard, row));
                 if let Some(place) = self.shards.get(ask.shard).and_then(|shard| shard.place) {
                     self.give_up(ask.shard, place, DamageKind::Away, grid);
                 }
-            } else if waited >= late_after && grid.trust(ask.shard) == Trust::Good {
+            } else if waited >= *late_after && grid.trust(ask.shard) == Trust::Good {
                 debug!(blob = %self.id, shard = ask.shard, "a shard is late, asking others too");
                 span.record("hedged", true);
                 grid.set_trust(ask.shard, Trust::Slow);
@@ -357,7 +414,7 @@ impl Fetcher {
         let now = self.store.runtime.clock.monotonic();
         for Pending { ask, since, .. } in pending {
             if grid.trust(ask.shard) == Trust::Slow {
-                self.store.latency.record(now.saturating_sub(*since));
+                self.store.latency.record(kind_of(ask, grid), now.saturating_sub(*since));
                 let shard = &mut self.shards[ask.shard];
                 shard.avoid = AVOID_WINDOWS;
                 if let Some(place) = shard.place {
@@ -384,55 +441,31 @@ impl Fetcher {
         verdict
     }
 
-    fn assemble(
-        &self,
-        grid: &Grid,
-        stripes: Range<u64>,
-        range: &Range<u64>,
-    ) -> Result<VecDeque<Bytes>, ReadError> {
-        let mut pieces = VecDeque::with_capacity(stripes.clone().count() * grid.data_shards());
-        for (row, stripe) in stripes.enumerate() {
-            let mut made = self.rebuild(grid, row)?.into_iter();
-            for shard in grid.wanted(row) {
-                let frame = match grid.frame(shard, row) {
-                    Some(frame) => frame.clone(),
-                    None => made.next().map(Bytes::from).ok_or(ReadError::Corrupt)?,
-                };
-                let at = self.shape.frame_range(stripe, shard);
-                let from = at.start.max(range.start) - at.start;
-                let to = at.end.min(range.end) - at.start;
-                pieces.push_back(frame.slice(from as usize..to as usize));
-            }
-        }
-        Ok(pieces)
-    }
-
-    /// The wanted frames of a row that did not come, in order.
-    fn rebuild(&self, grid: &Grid, row: usize) -> Result<Vec<Vec<u8>>, ReadError> {
-        let absent: Vec<usize> =
-            grid.wanted(row).filter(|&shard| grid.frame(shard, row).is_none()).collect();
-        if absent.is_empty() {
-            return Ok(Vec::new());
-        }
-        let frames: Vec<Option<&[u8]>> = (0..self.shards.len())
-            .map(|shard| grid.frame(shard, row).map(|frame| frame.as_ref()))
-            .collect();
-        self.codec.reconstruct(&frames, &absent).map_err(|cause| {
-            error!(blob = %self.id, %cause, "verified frames could not be decoded");
-            ReadError::Corrupt
-        })
-    }
-
     fn shard_id(&self, place: ShardCopy) -> ShardId {
         ShardId { blob: self.id, index: place.index, copy: place.copy }
     }
 }
 
+impl Callbacks {
+    fn is_first_report(&self, copy: ShardCopy) -> bool {
+        let mut reported = self.reported.lock();
+        let is_first = !reported.contains(&copy);
+        if is_first {
+            reported.push(copy);
+        }
+        is_first
+    }
+}
+
+fn kind_of(ask: &Ask, grid: &Grid) -> ReadKind {
+    ReadKind { distance: grid.distance(ask.shard), frames: ask.stripes.len() }
+}
+
 /// When the next pending read becomes late, or is to be given up.
-fn next_look(pending: &[Pending], now: Duration, late_after: Duration, grid: &Grid) -> Duration {
-    let looks = pending.iter().map(|Pending { ask, since, .. }| {
-        let waits = if grid.trust(ask.shard) == Trust::Good { late_after } else { READ_MAX };
+fn next_look(pending: &[Pending], now: Duration, grid: &Grid) -> Duration {
+    let looks = pending.iter().map(|Pending { ask, since, late_after, .. }| {
+        let waits = if grid.trust(ask.shard) == Trust::Good { *late_after } else { READ_MAX };
         (*since + waits).saturating_sub(now)
     });
-    looks.min().unwrap_or(late_after)
+    looks.min().unwrap_or(READ_MAX)
 }

@@ -8,19 +8,24 @@ mod budget;
 mod buffers;
 mod cutter;
 pub mod digest;
+mod distance;
 mod drives;
 mod error;
 mod fetch;
 mod latency;
 mod opener;
+mod pace;
 mod plan;
 mod read;
 mod rebuild;
 mod sealer;
 mod slabs;
 mod spans;
+mod states;
+mod task;
 mod topology;
 mod void;
+mod window;
 mod writers;
 
 use std::collections::{HashMap, HashSet};
@@ -41,19 +46,21 @@ use parking_lot::Mutex;
 use placement::Layout;
 use runtime::Runtime;
 use tracing::Instrument as _;
-use types::limits::FRAME_BYTES;
 use types::{BlobId, BucketId, CopyId, DriveId, SessionId};
 
 pub use budget::{Budget, Busy, Held, charged_to};
 pub use drives::BlobSpec;
 pub use error::{BodyError, ReadError, StoreError};
+pub use read::ReadBase;
 pub use rebuild::{Made, Rebuild};
+pub use task::prefetch;
 pub use topology::{Topology, default_geometry};
 pub use void::{VoidCopy, VoidQueue};
 
 use crate::digest::Hasher;
-use buffers::BufferPool;
+use buffers::{BufferPool, FramePools};
 use cutter::{Allowance, BodyInput, Cutter};
+use distance::OwnZone;
 use drives::Drives;
 use latency::Latency;
 use writers::{What, Writers, Written};
@@ -140,9 +147,11 @@ struct Inner {
     sequence: AtomicU64,
     budget: Budget,
     pool: Arc<BufferPool>,
+    frame_pools: FramePools,
     /// Bodies that are being cut.
     cutters: AtomicUsize,
     latency: Latency,
+    own_zone: OwnZone,
     void: Arc<VoidQueue>,
     codecs: Mutex<HashMap<(Geometry, Matrix), Codec>>,
 }
@@ -170,8 +179,10 @@ impl BlobStore {
             session,
             sequence: AtomicU64::new(1),
             pool: Arc::default(),
+            frame_pools: FramePools::new(),
             cutters: AtomicUsize::new(0),
-            latency: Latency::new(),
+            latency: Latency::default(),
+            own_zone: OwnZone::default(),
             void: Arc::default(),
             codecs: Mutex::default(),
         };
@@ -204,7 +215,7 @@ impl BlobStore {
         self.topology().wanted(asked)
     }
 
-    /// Makes the next write ask all drives how they are, whatever was heard a moment ago.
+    /// Makes the next write probe all drives, however recent their last answers are.
     pub fn forget_drives(&self) {
         self.inner.drives.forget();
     }
@@ -338,26 +349,24 @@ impl BlobStore {
         read::open(self.inner.clone(), blob, range, (on_damage, relocate)).await
     }
 
-    /// What pays for the parts behind the first of a body of `len` bytes, a stripe at a time, all of them cut like that one.
+    /// What pays for the blobs of a body of `len` bytes, a stripe at a time, all of them cut `like` the first.
     /// A reader that waited for memory in mid-body could wait for ever: for those who hold memory until they get its bytes.
     ///
     /// # Errors
     /// [`ReadError::Busy`] after a few seconds.
-    pub async fn base(&self, len: u64, like: Geometry) -> Result<Arc<Held>, ReadError> {
-        let stripe_bytes = like.data() * FRAME_BYTES;
-        let bytes = read::base_bytes(len, stripe_bytes);
-        self.inner.budget.acquire(bytes).await.map(Arc::new).map_err(|_| ReadError::Busy)
+    pub async fn base(&self, len: u64, like: Geometry) -> Result<Arc<ReadBase>, ReadError> {
+        ReadBase::acquire(&self.inner, len, like).await
     }
 
     /// As [`Self::open`], but begins with the first poll and never waits for memory, because `base` pays: for the
-    /// parts behind the first of one body, which are read one after the other.
+    /// blobs of one body, which are read one after the other.
     pub fn read(
         &self,
         blob: StoredBlob,
         range: Range<u64>,
         on_damage: OnDamage,
         relocate: Option<Relocate>,
-        base: Arc<Held>,
+        base: Arc<ReadBase>,
     ) -> OutputStream {
         read::lazy(self.inner.clone(), blob, range, (on_damage, relocate), base)
     }

@@ -28,7 +28,8 @@ impl BlobStore {
         cipher: FrameCipher,
         range: Range<u64>,
     ) -> OutputStream {
-        let (pool, rest) = (self.inner.pool.clone(), Bytes::new());
+        let pool = self.inner.frame_pools.of(blob);
+        let rest = Bytes::new();
         Box::pin(FrameOpener { blob, sealed, cipher, range, pool, rest, gathered: None })
     }
 }

@@ -2,12 +2,15 @@
 //!
 //! A window of stripes is a grid of cells, one for each shard and stripe. The reader says what it wants and
 //! what became of what it asked; the grid says what to ask for now. A healthy read asks for the wanted data
-//! frames and nothing else, but of a whole stripe it takes this machine's shards first: decoding costs less than the network.
+//! frames and nothing else, but of a whole stripe it takes the nearest shards first: decoding costs less than the network.
 //! For a frame that is lost or late it asks for as many others of the same stripe as bring it back.
 
 use std::ops::Range;
 
 use bytes::Bytes;
+use types::limits::SHARDS_MAX;
+
+use crate::distance::Distance;
 
 /// One frame of one shard.
 #[derive(Clone, Debug)]
@@ -60,20 +63,30 @@ pub(crate) struct Grid {
     /// For each data shard the stripes whose frame of it is wanted.
     wanted: Vec<Range<usize>>,
     trust: Vec<Trust>,
-    /// A bit for each shard on this machine.
-    local: u32,
+    distances: [Distance; SHARDS_MAX],
 }
 
 impl Grid {
     /// `trust` has one entry for each of the `k + m` shards, `wanted` one for each of the `k` data shards.
     pub(crate) fn new(stripes: usize, wanted: Vec<Range<usize>>, trust: Vec<Trust>) -> Self {
         let cells = vec![Cell::Untouched; stripes * trust.len()];
-        Self { data: wanted.len(), stripes, cells, wanted, trust, local: 0 }
+        let distances = [Distance::default(); SHARDS_MAX];
+        Self { data: wanted.len(), stripes, cells, wanted, trust, distances }
     }
 
-    /// Notes that a shard is on this machine.
-    pub(crate) fn set_local(&mut self, shard: usize) {
-        self.local |= 1 << shard;
+    pub(crate) fn set_distance(&mut self, shard: usize, distance: Distance) {
+        self.distances[shard] = distance;
+    }
+
+    pub(crate) fn distance(&self, shard: usize) -> Distance {
+        self.distances[shard]
+    }
+
+    /// Drops the frames of a stripe that was consumed.
+    pub(crate) fn release(&mut self, stripe: usize) {
+        for shard in 0..self.trust.len() {
+            *self.cell_mut(shard, stripe) = Cell::Lost;
+        }
     }
 
     /// A verified frame has come, late or not.
@@ -121,11 +134,6 @@ impl Grid {
     /// Whether a frame is here, or asked for and not lost.
     pub(crate) fn is_coming(&self, shard: usize, stripe: usize) -> bool {
         matches!(self.cell(shard, stripe), Cell::Asked | Cell::Here(_))
-    }
-
-    /// The number of data shards, `k`.
-    pub(crate) fn data_shards(&self) -> usize {
-        self.data
     }
 
     /// How many frames of a stripe are here.
@@ -182,9 +190,9 @@ impl Grid {
         let total = self.trust.len();
         let mut sure = (0..total).filter(|&shard| expected(self, shard)).count();
         for level in [Trust::Good, Trust::Slow] {
-            let local = self.local;
-            let on = |here| (0..total).filter(move |shard| (local >> shard & 1 == 1) == here);
-            for shard in on(true).chain(on(false)) {
+            let distances = self.distances;
+            let at = |distance| (0..total).filter(move |shard| distances[*shard] == distance);
+            for shard in Distance::ALL.into_iter().flat_map(at) {
                 if sure < self.data && self.trust[shard] == level && self.ask(shard, stripe, new) {
                     sure += 1;
                 }
@@ -260,7 +268,7 @@ mod tests {
     #[test]
     fn a_whole_stripe_takes_local_parity_and_a_part_of_one_does_not() {
         let mut grid = grid(&[0..2, 0..1, 0..1, 0..1], 2, 2);
-        [2, 5].into_iter().for_each(|shard| grid.set_local(shard));
+        [2, 5].into_iter().for_each(|shard| grid.set_distance(shard, Distance::Machine));
         let asks = vec![ask(0, 0..2), ask(1, 0..1), ask(2, 0..1), ask(5, 0..1)];
         assert_eq!(grid.next(), Next::Wait(asks.clone()));
         assert_eq!(grid.next(), Next::Wait(vec![]));
@@ -271,7 +279,7 @@ mod tests {
     #[test]
     fn a_late_local_copy_is_replaced_by_a_remote_one() {
         let mut grid = grid(std::slice::from_ref(&(0..1)), 2, 1);
-        grid.set_local(2);
+        grid.set_distance(2, Distance::Machine);
         assert_eq!(grid.next(), Next::Wait(vec![ask(2, 0..1)]));
         grid.set_trust(2, Trust::Slow);
         assert_eq!(grid.next(), Next::Wait(vec![ask(0, 0..1)]));

@@ -1,24 +1,31 @@
 //! Reads a range of a blob in windows of stripes. A window is fetched whole and verified before any of it is given out.
 //!
 //! While the drives answer from memory, the consumer's own task fetches small windows just in time, so the bytes stay in the
-//! processor's cache between reading, verifying and sending. Once a read has waited, windows are large, and a task fetches the
-//! next one while the last one is consumed.
+//! processor's cache between reading, verifying and sending. Once a read has waited, tasks fetch ahead, in windows that follow
+//! the body's [`Pace`] and the budget. A paused client gives its windows back when memory is short.
 
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::Bytes;
-use erasure::BlobShape;
-use futures::{FutureExt as _, Stream};
-use tokio::task::{JoinHandle, coop};
+use erasure::{BlobShape, Geometry};
+use futures::future::BoxFuture;
+use futures::{FutureExt as _, Stream, stream};
+use parking_lot::Mutex;
+use runtime::Clock;
+use tokio::task::coop;
 use tracing::Instrument as _;
 use types::limits::FRAME_BYTES;
 
-use super::budget::Held;
+use super::budget::{Budget, Held};
 use super::fetch::Fetcher;
+use super::pace::{Pace, Source, Stall};
+use super::task::Task;
+use super::window::Window;
 use super::{Inner, OnDamage, Relocate, StoredBlob};
 use crate::OutputStream;
 use crate::error::ReadError;
@@ -28,25 +35,140 @@ use crate::spans;
 const FIRST_BYTES: usize = 1 << 20;
 /// About how many bytes later windows have while no read has waited.
 const CACHED_BYTES: usize = 512 << 10;
-/// About how many bytes they have afterwards; twice as many are held.
-const AHEAD_BYTES: usize = 4 << 20;
+/// The largest window reads 4 MiB of each shard: a spinning disk then transfers for longer than it seeks.
+const WINDOW_MAX_STRIPES: usize = 64;
+/// The same limit for wide geometries.
+const WINDOW_MAX_BYTES: usize = 32 << 20;
+/// Windows in flight over a slow line. Elsewhere it is one, because two reads of one file make a disk seek between them.
+const SLOW_LINE_WINDOWS: usize = 3;
+/// The largest window that a paused client may keep when memory is short.
+const KEPT_MAX_BYTES: usize = 2 << 20;
+/// How often a reader that holds more checks whether its client has paused.
+const WATCH_PERIOD: Duration = Duration::from_millis(250);
+
+/// What the reads of one body share: memory for a stripe, so that none of them waits for memory, and the body's pace.
+pub struct ReadBase {
+    _held: Held,
+    budget: Budget,
+    pace: Arc<Pace>,
+    stripe_bytes: usize,
+}
+
+impl ReadBase {
+    /// For a body of `len` bytes that is cut `like` this.
+    pub(crate) async fn acquire(
+        store: &Inner,
+        len: u64,
+        like: Geometry,
+    ) -> Result<Arc<Self>, ReadError> {
+        let stripe_bytes = like.data() * FRAME_BYTES;
+        // A frame is always read whole.
+        let bytes = usize::try_from(len).unwrap_or(usize::MAX).saturating_add(2 * FRAME_BYTES);
+        let held = store.budget.acquire(bytes.min(stripe_bytes)).instrument(spans::memory()).await;
+        Ok(Arc::new(Self {
+            _held: held.map_err(|_| ReadError::Busy)?,
+            budget: store.budget.clone(),
+            pace: Pace::new(store.runtime.clock.clone()),
+            stripe_bytes,
+        }))
+    }
+
+    /// A base for a later blob of the body, if that should begin now: it starts `distance` bytes ahead of the client.
+    pub fn try_ahead(&self, distance: u64) -> Option<Arc<Self>> {
+        let windows = windows_in_flight(self.pace.source());
+        let max_bytes = windows * max_stripes(self.stripe_bytes) * self.stripe_bytes;
+        if distance >= max_bytes as u64 {
+            return None;
+        }
+        if distance >= self.pace.lead_bytes().min(self.budget.window_max_bytes()) as u64 {
+            return None;
+        }
+        Some(Arc::new(Self {
+            _held: self.budget.try_extra(self.stripe_bytes)?,
+            budget: self.budget.clone(),
+            pace: self.pace.clone(),
+            stripe_bytes: self.stripe_bytes,
+        }))
+    }
+}
+
+fn max_stripes(stripe_bytes: usize) -> usize {
+    (WINDOW_MAX_BYTES / stripe_bytes).min(WINDOW_MAX_STRIPES)
+}
+
+fn windows_in_flight(source: Source) -> usize {
+    match source {
+        Source::Memory => 0,
+        Source::Drives => 1,
+        Source::SlowLine => SLOW_LINE_WINDOWS,
+    }
+}
+
+/// Begins now: the first window is here when this returns.
+pub(crate) async fn open(
+    store: Arc<Inner>,
+    blob: StoredBlob,
+    range: Range<u64>,
+    callbacks: (OnDamage, Option<Relocate>),
+) -> Result<OutputStream, ReadError> {
+    let len = range.end.min(blob.len).saturating_sub(range.start);
+    if len == 0 {
+        return Ok(Box::pin(stream::empty()));
+    }
+    let base = ReadBase::acquire(&store, len, blob.geometry).await?;
+    let output = Output::new(Reader::new(store, blob, range, callbacks, base));
+    std::future::poll_fn(|cx| output.reader.lock().poll_window(cx).map_ok(|_| ())).await?;
+    Ok(Box::pin(output))
+}
+
+/// Begins with the first poll; `base` pays.
+pub(crate) fn lazy(
+    store: Arc<Inner>,
+    blob: StoredBlob,
+    range: Range<u64>,
+    callbacks: (OnDamage, Option<Relocate>),
+    base: Arc<ReadBase>,
+) -> OutputStream {
+    Box::pin(Output::new(Reader::new(store, blob, range, callbacks, base)))
+}
 
 /// A range of a blob, window by window.
 struct Reader {
     store: Arc<Inner>,
+    /// Each window is fetched by a clone, which takes this one's place with what it has learned.
     fetcher: Fetcher,
+    base: Arc<ReadBase>,
+    /// The bytes that the consumer has yet to take.
     range: Range<u64>,
-    /// The next stripe to fetch.
-    next: u64,
-    /// One behind the last.
-    end: u64,
-    windows: u64,
-    /// Pays for one stripe at a time, for the reader's whole life.
-    base: Option<Arc<Held>>,
+    /// The stripes that no window covers yet.
+    unplanned: Range<u64>,
+    /// The source of this blob's last window; `None` before the first.
+    source: Option<Source>,
+    current: Option<PaidWindow>,
+    ahead: VecDeque<Task<Fetched>>,
+    stall: Option<Stall>,
 }
 
-/// Verified pieces of the blob, in order.
-type Window = VecDeque<Bytes>;
+/// The stripes of a window, and what pays for them unless the base does.
+struct WindowPlan {
+    stripes: u64,
+    credit: Option<Held>,
+}
+
+/// The outcome of a [`WindowPlan`].
+struct Fetched {
+    fetcher: Fetcher,
+    window: Result<PaidWindow, ReadError>,
+    took: Duration,
+}
+
+struct PaidWindow {
+    window: Window,
+    bytes: usize,
+    credit: Option<Arc<Held>>,
+    /// The consumer gets copies, because a piece in the buffer of a paused connection would keep the whole window in memory.
+    is_copied: bool,
+}
 
 /// A piece that keeps its window paid for: a connection holds pieces, and so their buffers, until its client takes them.
 struct PaidPiece {
@@ -60,148 +182,206 @@ impl AsRef<[u8]> for PaidPiece {
     }
 }
 
+impl PaidWindow {
+    fn next_piece(&mut self) -> Result<Bytes, ReadError> {
+        let bytes = self.window.next().unwrap_or(Err(ReadError::Corrupt))?;
+        if self.is_copied {
+            let mut buffer = self.window.pool.take(FRAME_BYTES, None);
+            buffer.as_mut()[..bytes.len()].copy_from_slice(&bytes);
+            return Ok(Bytes::from_owner(buffer).slice(..bytes.len()));
+        }
+        Ok(match self.credit.clone() {
+            Some(credit) => Bytes::from_owner(PaidPiece { bytes, _credit: credit }),
+            None => bytes,
+        })
+    }
+}
+
 impl Reader {
     fn new(
         store: Arc<Inner>,
         blob: StoredBlob,
         range: Range<u64>,
-        on_damage: OnDamage,
-        relocate: Option<Relocate>,
+        (on_damage, relocate): (OnDamage, Option<Relocate>),
+        base: Arc<ReadBase>,
     ) -> Self {
-        let shape = BlobShape { geometry: blob.geometry, len: blob.len };
         let range = range.start..range.end.min(blob.len);
-        let (next, end) = match range.is_empty() {
-            true => (0, 0),
-            false => (shape.stripe_of(range.start), shape.stripe_of(range.end - 1) + 1),
-        };
         let fetcher = Fetcher::new(store.clone(), blob, on_damage, relocate);
-        Self { store, fetcher, range, next, end, windows: 0, base: None }
+        Self {
+            unplanned: stripes_of(fetcher.shape(), &range),
+            store,
+            fetcher,
+            base,
+            range,
+            source: None,
+            current: None,
+            ahead: VecDeque::new(),
+            stall: None,
+        }
+    }
+
+    fn poll_piece(&mut self, cx: &mut Context<'_>) -> Poll<Result<Bytes, ReadError>> {
+        let current = ready!(self.poll_window(cx))?;
+        let piece = current.next_piece()?;
+        self.current.take_if(|current| current.window.is_empty());
+        self.range.start += piece.len() as u64;
+        self.base.pace.taken(piece.len());
+        self.read_ahead();
+        Poll::Ready(Ok(piece))
+    }
+
+    /// The window with the next byte of the range, which is not empty.
+    fn poll_window(&mut self, cx: &mut Context<'_>) -> Poll<Result<&mut PaidWindow, ReadError>> {
+        if self.current.is_none() {
+            let Poll::Ready(fetched) = self.poll_fetched(cx) else {
+                self.stall.get_or_insert_with(|| self.base.pace.stall());
+                return Poll::Pending;
+            };
+            self.stall = None;
+            self.take_in(fetched?)?;
+        }
+        Poll::Ready(self.current.as_mut().ok_or(ReadError::Corrupt))
+    }
+
+    fn poll_fetched(&mut self, cx: &mut Context<'_>) -> Poll<Result<Fetched, ReadError>> {
+        let mut task = match self.ahead.pop_front() {
+            Some(task) => task,
+            None => {
+                let mut fetch = self.begin(self.plan_needed());
+                if let Some(fetched) = fetch.as_mut().now_or_never() {
+                    return Poll::Ready(Ok(fetched));
+                }
+                // The deadlines of shard reads must not depend on the consumer's polls.
+                Task::spawn(fetch)
+            }
+        };
+        let fetched = task.poll_unpin(cx);
+        if fetched.is_pending() {
+            self.ahead.push_front(task);
+        }
+        fetched
+    }
+
+    fn take_in(&mut self, Fetched { fetcher, window, took }: Fetched) -> Result<(), ReadError> {
+        let window = window?;
+        let source = match fetcher.has_waited() {
+            false => Source::Memory,
+            // The round trip does not matter to a small body, and may take a probe to find out.
+            true if window.bytes >= CACHED_BYTES && fetcher.is_behind_slow_line() => {
+                Source::SlowLine
+            }
+            true => Source::Drives,
+        };
+        self.base.pace.fetched(window.bytes, took, source);
+        self.source = Some(source);
+        self.fetcher = fetcher;
+        self.current = Some(window);
+        Ok(())
+    }
+
+    /// Begins the windows behind the current one, as far as the pace asks and the budget pays for them.
+    fn read_ahead(&mut self) {
+        let windows = self.source.map_or(0, windows_in_flight);
+        while self.ahead.len() < windows && !self.unplanned.is_empty() {
+            let Some(plan) = self.plan_ahead() else { return };
+            let fetch = self.begin(plan);
+            self.ahead.push_back(Task::spawn(fetch));
+        }
+    }
+
+    /// The window that the consumer waits for. The base pays for one stripe, so there always is one.
+    fn plan_needed(&self) -> WindowPlan {
+        let bytes = match (self.source, self.base.pace.source()) {
+            (None, Source::Memory) => FIRST_BYTES,
+            (Some(Source::Memory), _) => CACHED_BYTES,
+            _ => self.base.pace.lead_bytes(),
+        };
+        let stripes = self.window_stripes(bytes);
+        let paid = if stripes > 1 { self.pay(stripes) } else { None };
+        paid.unwrap_or(WindowPlan { stripes: 1, credit: None })
+    }
+
+    fn plan_ahead(&self) -> Option<WindowPlan> {
+        let lead_bytes = self.base.pace.lead_bytes();
+        let current_end = match &self.current {
+            Some(current) => current.window.stripes.end,
+            None => self.fetcher.shape().stripe_of(self.range.start),
+        };
+        let in_flight = self.unplanned.start.saturating_sub(current_end);
+        if in_flight >= (lead_bytes / self.stripe_bytes()).max(1) as u64 {
+            return None;
+        }
+        self.pay(self.window_stripes(lead_bytes))
+    }
+
+    /// The stripes in a window of about `bytes`, halved until the budget can afford them.
+    fn window_stripes(&self, bytes: usize) -> u64 {
+        let usual = (bytes / self.stripe_bytes()).clamp(1, max_stripes(self.stripe_bytes())) as u64;
+        let left = self.unplanned.end - self.unplanned.start;
+        // A short rest is not worth a window of its own. A range that is not aligned touches one more stripe.
+        let mut stripes = if left <= usual + (usual / 4).max(1) { left } else { usual };
+        let affordable = (self.store.budget.window_max_bytes() / self.stripe_bytes()) as u64;
+        while stripes > affordable.max(1) {
+            stripes = stripes.div_ceil(2);
+        }
+        stripes
+    }
+
+    fn pay(&self, stripes: u64) -> Option<WindowPlan> {
+        let credit = self.store.budget.try_extra(stripes as usize * self.stripe_bytes())?;
+        Some(WindowPlan { stripes, credit: Some(credit) })
+    }
+
+    fn begin(&mut self, plan: WindowPlan) -> BoxFuture<'static, Fetched> {
+        let stripes = self.unplanned.start..self.unplanned.start + plan.stripes;
+        self.unplanned.start = stripes.end;
+        let bytes = plan.stripes as usize * self.stripe_bytes();
+        let is_copied = bytes > KEPT_MAX_BYTES && self.store.budget.is_short();
+        let credit = plan.credit.map(Arc::new);
+        let mut fetcher = self.fetcher.clone();
+        let range = self.range.clone();
+        let clock = self.store.runtime.clock.clone();
+        Box::pin(async move {
+            let began = clock.monotonic();
+            let window = fetcher.window(stripes, &range).await;
+            let window = window.map(|window| PaidWindow { window, bytes, credit, is_copied });
+            Fetched { fetcher, window, took: clock.monotonic().saturating_sub(began) }
+        })
+    }
+
+    fn holds_much(&self) -> bool {
+        let is_large = |current: &PaidWindow| current.bytes > KEPT_MAX_BYTES;
+        !self.ahead.is_empty() || self.current.as_ref().is_some_and(is_large)
+    }
+
+    /// Drops all windows. The next poll reads their bytes again.
+    fn release(&mut self) {
+        self.current = None;
+        self.ahead.clear();
+        self.unplanned = stripes_of(self.fetcher.shape(), &self.range);
     }
 
     fn stripe_bytes(&self) -> usize {
         self.fetcher.shape().stripe_bytes() as usize
     }
+}
 
-    fn base_bytes(&self) -> usize {
-        base_bytes(self.range.end.saturating_sub(self.range.start), self.stripe_bytes())
-    }
-
-    /// The next stripes to fetch and what pays for them. While something is still `unread`, only what can be
-    /// paid for beyond the base. `None`: not now.
-    fn plan(&mut self, unread: bool) -> Option<(Range<u64>, Option<Held>)> {
-        let about = match (self.windows, self.fetcher.has_waited()) {
-            (0, _) => FIRST_BYTES,
-            (_, false) if unread => return None,
-            (_, false) => CACHED_BYTES,
-            (_, true) => AHEAD_BYTES,
-        };
-        let (usual, left) = ((about / self.stripe_bytes()).max(1) as u64, self.end - self.next);
-        // A range that is not aligned touches one more stripe, which is not worth a window of its own.
-        let count = if left <= usual + 1 { left } else { usual };
-        let credit = match (count, unread) {
-            (0, _) => return None,
-            (1, false) => None,
-            _ => self.store.budget.try_extra(count as usize * self.stripe_bytes()),
-        };
-        let count = match (&credit, unread) {
-            (Some(_), _) => count,
-            (None, false) => 1,
-            (None, true) => return None,
-        };
-        Some((self.next..self.next + count, credit))
-    }
-
-    async fn fetch(
-        &mut self,
-        stripes: Range<u64>,
-        credit: Option<Held>,
-    ) -> Result<Window, ReadError> {
-        let pieces = self.fetcher.fetch(stripes.clone(), &self.range).await?;
-        self.next = stripes.end;
-        self.windows += 1;
-        let Some(credit) = credit.map(Arc::new) else { return Ok(pieces) };
-        let paid = |bytes| Bytes::from_owner(PaidPiece { bytes, _credit: credit.clone() });
-        Ok(pieces.into_iter().map(paid).collect())
+fn stripes_of(shape: BlobShape, range: &Range<u64>) -> Range<u64> {
+    match range.is_empty() {
+        true => 0..0,
+        false => shape.stripe_of(range.start)..shape.stripe_of(range.end - 1) + 1,
     }
 }
 
-/// Begins now: the first window is here when this returns.
-pub(crate) async fn open(
-    store: Arc<Inner>,
-    blob: StoredBlob,
-    range: Range<u64>,
-    (on_damage, relocate): (OnDamage, Option<Relocate>),
-) -> Result<OutputStream, ReadError> {
-    let mut reader = Box::new(Reader::new(store, blob, range, on_damage, relocate));
-    let mut window = Window::new();
-    if reader.next < reader.end {
-        let base = reader.store.budget.acquire(reader.base_bytes());
-        let base = base.instrument(spans::memory()).await;
-        reader.base = Some(base.map(Arc::new).map_err(|_| ReadError::Busy)?);
-        if let Some((stripes, credit)) = reader.plan(false) {
-            window = reader.fetch(stripes, credit).await?;
-        }
-    }
-    Ok(Box::pin(Output { window, ahead: Ahead::Idle(reader) }))
-}
-
-/// Bytes that a reader of `len` bytes holds for its whole life.
-pub(crate) fn base_bytes(len: u64, stripe_bytes: usize) -> usize {
-    // A frame is always read whole.
-    let len = usize::try_from(len).unwrap_or(usize::MAX);
-    len.saturating_add(2 * FRAME_BYTES).min(stripe_bytes)
-}
-
-/// Begins with the first poll; `base` pays.
-pub(crate) fn lazy(
-    store: Arc<Inner>,
-    blob: StoredBlob,
-    range: Range<u64>,
-    (on_damage, relocate): (OnDamage, Option<Relocate>),
-    base: Arc<Held>,
-) -> OutputStream {
-    let mut reader = Box::new(Reader::new(store, blob, range, on_damage, relocate));
-    reader.base = Some(base);
-    Box::pin(Output { window: Window::new(), ahead: Ahead::Idle(reader) })
-}
-
-/// The stream: the window being consumed, and the one behind it.
+/// The stream. A paused client does not poll it, so a task watches the reader.
 struct Output {
-    window: Window,
-    ahead: Ahead,
+    reader: Arc<Mutex<Reader>>,
+    watch: Option<Task<()>>,
 }
 
-enum Ahead {
-    Idle(Box<Reader>),
-    Fetched(Fetched),
-    Fetching(Task),
-    Over,
-}
-
-type Fetched = (Box<Reader>, Result<Window, ReadError>);
-
-/// A window on its way; dropping it stops it.
-struct Task(JoinHandle<Fetched>);
-
-impl Drop for Task {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
-}
-
-impl Ahead {
-    /// Begins the next window, if the reader plans one. While the last one is `unread`, or if the drives do not answer at
-    /// once, a task fetches it: the deadlines of shard reads must not depend on the consumer's polls.
-    fn begin(mut reader: Box<Reader>, unread: bool) -> Self {
-        let Some((stripes, credit)) = reader.plan(unread) else { return Self::Idle(reader) };
-        let mut fetch = Box::pin(async move {
-            let window = reader.fetch(stripes, credit).await;
-            (reader, window)
-        });
-        if !unread && let Some(fetched) = fetch.as_mut().now_or_never() {
-            return Self::Fetched(fetched);
-        }
-        Self::Fetching(Task(tokio::spawn(fetch.in_current_span())))
+impl Output {
+    fn new(reader: Reader) -> Self {
+        Self { reader: Arc::new(Mutex::new(reader)), watch: None }
     }
 }
 
@@ -212,31 +392,33 @@ impl Stream for Output {
         let this = self.get_mut();
         // A cached blob never waits: without this, a fast client would keep other tasks off the thread.
         let turn = ready!(coop::poll_proceed(cx));
-        loop {
-            let ahead = match std::mem::replace(&mut this.ahead, Ahead::Over) {
-                Ahead::Idle(reader) => Ahead::begin(reader, !this.window.is_empty()),
-                ahead => ahead,
-            };
-            if let Some(piece) = this.window.pop_front() {
-                this.ahead = ahead;
-                turn.made_progress();
-                return Poll::Ready(Some(Ok(piece)));
-            }
-            let (reader, window) = match ahead {
-                Ahead::Idle(_) | Ahead::Over => return Poll::Ready(None),
-                Ahead::Fetched(fetched) => fetched,
-                Ahead::Fetching(mut task) => match task.0.poll_unpin(cx) {
-                    Poll::Ready(Ok(fetched)) => fetched,
-                    // The runtime is shutting down, or a panic that the hook has reported.
-                    Poll::Ready(Err(_)) => return Poll::Ready(Some(Err(ReadError::Unavailable))),
-                    Poll::Pending => {
-                        this.ahead = Ahead::Fetching(task);
-                        return Poll::Pending;
-                    }
-                },
-            };
-            this.window = window?;
-            this.ahead = Ahead::Idle(reader);
+        let mut reader = this.reader.lock();
+        if reader.range.is_empty() {
+            return Poll::Ready(None);
+        }
+        let piece = ready!(reader.poll_piece(cx));
+        turn.made_progress();
+        if piece.is_err() {
+            reader.range.start = reader.range.end;
+            reader.release();
+        }
+        if this.watch.is_none() && reader.holds_much() {
+            let clock = reader.store.runtime.clock.clone();
+            this.watch = Some(Task::spawn(watch(Arc::downgrade(&this.reader), clock)));
+        }
+        Poll::Ready(Some(piece))
+    }
+}
+
+/// Releases the reader's windows whenever its client has paused and memory is short.
+async fn watch(reader: Weak<Mutex<Reader>>, clock: Arc<dyn Clock>) {
+    loop {
+        clock.sleep(WATCH_PERIOD).await;
+        let Some(shared) = reader.upgrade() else { return };
+        // A reader that is locked is being polled.
+        let Some(mut reader) = shared.try_lock() else { continue };
+        if reader.holds_much() && reader.base.pace.is_paused() && reader.store.budget.is_short() {
+            reader.release();
         }
     }
 }

@@ -12,7 +12,7 @@ pub(crate) fn memory() -> Span {
     info_span!(target: SPANS, "memory.acquire")
 }
 
-/// Drives are chosen for a blob, and asked how they are if that was long ago.
+/// Drives are chosen for a blob, and probed if that was long ago.
 pub(crate) fn placement() -> Span {
     info_span!(target: SPANS, "shards.place")
 }

@@ -1,8 +1,10 @@
 //! The blob store against drives in memory that fail in every way a drive can.
 
+mod ahead;
 mod drives;
 mod faults;
 mod limits;
+mod line;
 mod local;
 mod rebuild;
 mod round_trip;
@@ -21,6 +23,7 @@ use parking_lot::Mutex;
 use placement::{Drive, DriveRole, DriveTier};
 use runtime::{Entropy as _, Runtime, SimClock, SimEntropy};
 use types::NodeId;
+use types::limits::FRAME_BYTES;
 
 use super::*;
 use crate::OutputStream;
@@ -68,7 +71,7 @@ impl Bench {
         let clock = Arc::new(SimClock::default());
         let runtime = Runtime { clock: clock.clone(), entropy: Arc::new(SimEntropy::new(7)) };
         let layout = layout(drives);
-        let drives = Arc::new(TestDrives::new(drives));
+        let drives = Arc::new(TestDrives::new(drives, clock.clone()));
         let session = SessionId::new(0xabc);
         let store =
             BlobStore::new(drives.clone(), layout, geometry(text), runtime, session, budget_bytes);
@@ -104,6 +107,18 @@ impl Bench {
 
     async fn read_all(&self, blob: &StoredBlob) -> Result<Vec<u8>, ReadError> {
         self.read(blob, 0..blob.len).await
+    }
+
+    /// Gives every drive these faults.
+    fn set_all(&self, faults: &drives::Faults) {
+        for drive in &self.store.topology().layout.drives {
+            self.drives.set(drive.id, faults.clone());
+        }
+    }
+
+    /// Lets `time` pass in small steps, and every task run after each.
+    async fn pass(&self, time: Duration) {
+        self.in_time(runtime::Clock::sleep(&*self.clock, time)).await;
     }
 
     /// Damage reported since the last call: index and kind, sorted.

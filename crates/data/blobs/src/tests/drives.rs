@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use net::{
@@ -10,6 +11,7 @@ use net::{
     ShardHeader, ShardId, ShardTransport, ShardWriter,
 };
 use parking_lot::Mutex;
+use runtime::{Clock as _, SimClock};
 use types::{DriveId, RefillId};
 
 use super::drive;
@@ -29,6 +31,9 @@ pub(super) struct Faults {
     pub(super) hang_at_commit: bool,
     /// Answers a read in a later poll, as a disk or another machine does.
     pub(super) wait_at_read: bool,
+    /// How long a read and a probe take.
+    pub(super) round_trip: Duration,
+    pub(super) is_local: bool,
     pub(super) hang_at_read: bool,
     pub(super) fail_at_read: bool,
     /// Reported by `status` when not up.
@@ -52,15 +57,19 @@ pub(super) struct Asked {
 pub(super) struct TestDrives {
     drives: Arc<Mutex<BTreeMap<DriveId, TestDrive>>>,
     asked: Mutex<Vec<Asked>>,
+    probes: AtomicUsize,
+    clock: Arc<SimClock>,
     writers: Arc<AtomicUsize>,
 }
 
 impl TestDrives {
-    pub(super) fn new(count: usize) -> Self {
+    pub(super) fn new(count: usize, clock: Arc<SimClock>) -> Self {
         let drives = (0..count).map(|number| (drive(number), TestDrive::default())).collect();
         Self {
             drives: Arc::new(Mutex::new(drives)),
             asked: Mutex::default(),
+            probes: AtomicUsize::new(0),
+            clock,
             writers: Arc::default(),
         }
     }
@@ -77,6 +86,11 @@ impl TestDrives {
     /// Writers that were neither committed nor dropped.
     pub(super) fn open_writers(&self) -> usize {
         self.writers.load(Ordering::SeqCst)
+    }
+
+    /// The number of probes since the last call.
+    pub(super) fn probes(&self) -> usize {
+        self.probes.swap(0, Ordering::SeqCst)
     }
 
     /// The reads since the last call.
@@ -147,6 +161,10 @@ fn io(drive: DriveId) -> ShardError {
 
 #[async_trait::async_trait]
 impl ShardTransport for TestDrives {
+    fn is_local(&self, drive: DriveId) -> bool {
+        self.faults(drive).is_ok_and(|faults| faults.is_local)
+    }
+
     async fn create(
         &self,
         drive: DriveId,
@@ -180,6 +198,7 @@ impl ShardTransport for TestDrives {
     ) -> Result<Vec<Frame>, ShardError> {
         self.asked.lock().push(Asked { index: id.index, first, count });
         let faults = self.faults(drive)?;
+        self.clock.sleep(faults.round_trip).await;
         if faults.wait_at_read {
             tokio::task::yield_now().await;
         }
@@ -242,6 +261,8 @@ impl ShardTransport for TestDrives {
     }
 
     async fn status(&self, drive: DriveId) -> DriveStatus {
+        self.probes.fetch_add(1, Ordering::SeqCst);
+        self.clock.sleep(self.faults(drive).unwrap_or_default().round_trip).await;
         let state = match self.faults(drive) {
             Ok(faults) => faults.state.unwrap_or(DriveState::Up),
             Err(_) => DriveState::Away,

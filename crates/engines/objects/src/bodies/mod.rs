@@ -3,5 +3,7 @@
 pub(crate) mod cache;
 pub(crate) mod intake;
 pub(crate) mod parts;
+pub(crate) mod parts_reader;
+pub(crate) mod route;
 pub(crate) mod selection;
 pub(crate) mod stream;

@@ -1,27 +1,23 @@
-//! The parts of a completed upload, found and read lazily: a page of part records at a time, whatever the number
+//! The parts of a completed upload, found lazily: a page of part records at a time, whatever the number
 //! of parts, beginning at the part that the first byte wanted is in.
 
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
-use blobs::Held;
 use bytes::Bytes;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
-use kv::{Direction, KeyRange};
+use futures::stream;
+use kv::{Direction, KeyRange, ReadFloor};
 use object_records::manifest::{self, Manifest};
 use object_records::object::PartSet;
 use object_records::part::{self, Part};
-use object_records::{Home, Record as _, body};
+use object_records::{Home, Record as _};
 use tracing::Instrument as _;
 
-use crate::bodies::cache::{BlobRead, ReadPath};
-use crate::bodies::stream::{Shared, as_read_error};
 use crate::engine::Engine;
-use crate::error::{Failure, GetError, ReadError};
+use crate::error::{Failure, GetError};
 use crate::metadata::spans;
 use crate::model::{OutputStream, PartInfo, PartsAfter};
-use crate::sealing::{BodyKey, open_inline};
 
 /// Part records per look-up.
 const PAGE_PARTS: usize = 32;
@@ -35,7 +31,7 @@ pub(crate) struct Located {
 }
 
 impl Located {
-    fn range(&self) -> Range<u64> {
+    pub(crate) fn range(&self) -> Range<u64> {
         self.begins..self.begins.saturating_add(self.part.len)
     }
 }
@@ -53,6 +49,7 @@ pub(crate) struct Cursor {
     engine: Engine,
     set: PartSet,
     index: Index,
+    floor: ReadFloor,
     /// The next record to look up, and where the next part begins.
     next: u16,
     begins: u64,
@@ -61,19 +58,25 @@ pub(crate) struct Cursor {
 }
 
 impl Engine {
-    async fn index_of(&self, set: PartSet) -> Result<Index, Failure> {
+    async fn index_of(&self, set: PartSet, floor: ReadFloor) -> Result<Index, Failure> {
         if set.uniform_len > 0 {
             return Ok(Index::Uniform(set.uniform_len));
         }
         let key = manifest::key(Home::of(set.home), set.upload);
-        let found = self.inner.kv.get(&key).instrument(spans::metadata_read()).await?;
+        let [found] = self.look_from([key], floor).await?;
         let found = found.ok_or(Failure::Damaged("manifest"))?;
         Ok(Index::Manifest(Arc::new(Manifest::decode(&found.value)?)))
     }
 
     /// A cursor over the parts that hold `range`. It may begin shortly before the first.
-    async fn parts_in(&self, set: PartSet, range: &Range<u64>) -> Result<Cursor, Failure> {
-        let (index, offset) = (self.index_of(set).await?, range.start);
+    pub(crate) async fn parts_in(
+        &self,
+        set: PartSet,
+        range: &Range<u64>,
+        floor: ReadFloor,
+    ) -> Result<Cursor, Failure> {
+        let index = self.index_of(set, floor).await?;
+        let offset = range.start;
         let (next, begins) = match &index {
             Index::Uniform(len) => {
                 let before = (offset / *len).min(u64::from(set.count.saturating_sub(1)));
@@ -85,7 +88,7 @@ impl Engine {
             }
         };
         let is_one = matches!(index, Index::Uniform(len) if range.end - begins <= len);
-        let mut cursor = Cursor::new(self, set, index, (next, begins));
+        let mut cursor = Cursor::new(self, set, index, floor, (next, begins));
         if is_one {
             cursor.fetch_last().await?;
         }
@@ -96,9 +99,14 @@ impl Engine {
     ///
     /// # Errors
     /// [`GetError::NoSuchPart`] when the set has none of this number.
-    pub(crate) async fn find_part(&self, set: PartSet, number: u16) -> Result<Located, GetError> {
+    pub(crate) async fn find_part(
+        &self,
+        set: PartSet,
+        number: u16,
+        floor: ReadFloor,
+    ) -> Result<Located, GetError> {
         let missing = || GetError::NoSuchPart { parts: set.count };
-        let index = self.index_of(set).await?;
+        let index = self.index_of(set, floor).await?;
         let (next, begins) = match &index {
             Index::Uniform(_) if u32::from(number) > set.count => return Err(missing()),
             Index::Uniform(len) => (number, u64::from(number.saturating_sub(1)) * len),
@@ -107,7 +115,7 @@ impl Engine {
                 manifest.checkpoint_of(number).ok_or(Failure::Damaged("manifest"))?
             }
         };
-        let mut cursor = Cursor::new(self, set, index, (next, begins));
+        let mut cursor = Cursor::new(self, set, index, floor, (next, begins));
         if next == number {
             cursor.fetch_last().await?;
         }
@@ -125,9 +133,10 @@ impl Engine {
         set: PartSet,
         page: PartsAfter,
     ) -> Result<(Vec<PartInfo>, bool), Failure> {
-        let index = self.index_of(set).await?;
+        let floor = ReadFloor::default();
+        let index = self.index_of(set, floor).await?;
         // Where parts begin does not matter here.
-        let mut cursor = Cursor::new(self, set, index, (page.after.saturating_add(1), 0));
+        let mut cursor = Cursor::new(self, set, index, floor, (page.after.saturating_add(1), 0));
         let mut parts = Vec::new();
         while let Some(Located { number, part, .. }) = cursor.next().await? {
             if parts.len() == page.max {
@@ -136,75 +145,6 @@ impl Engine {
             parts.push(PartInfo::of(number, part)?);
         }
         Ok((parts, false))
-    }
-
-    /// Begins to read `range` of a part set of `len` bytes: the first bytes have been read when this returns.
-    pub(crate) async fn open_parts(
-        &self,
-        set: PartSet,
-        key: Option<&BodyKey>,
-        range: Range<u64>,
-        path: ReadPath,
-    ) -> Result<OutputStream, Failure> {
-        if range.is_empty() {
-            return Ok(Box::pin(stream::empty()));
-        }
-        let mut cursor = self.parts_in(set, &range).await?;
-        let first = loop {
-            let located = cursor.next().await?.ok_or(Failure::Damaged("part"))?;
-            if located.range().end > range.start {
-                break located;
-            }
-        };
-        // Before anything is sent: what has begun must never have to wait for others.
-        let blob = first.part.blob.as_ref();
-        let cut = blob.map_or_else(|| self.topology().geometry, |blob| blob.geometry);
-        let base = match first.range().end < range.end {
-            true => Some(self.inner.blobs.base(range.end - range.start, cut).await?),
-            false => None,
-        };
-        let read = self.read_part(set, key, &first, &range, None, path).await?;
-        let (key, at) = (key.map(|key| key.with_id(key.seal_id)), first.range().end);
-        let rest = Rest { engine: self.clone(), cursor, set, key, at, range, base, path };
-        let rest = stream::try_unfold(rest, Rest::next).try_flatten();
-        Ok(Box::pin(Shared::new(read.chain(rest))))
-    }
-
-    /// Reads what `range` of the whole takes from one part: the first bytes now, or, when `base` pays for it, later.
-    async fn read_part(
-        &self,
-        set: PartSet,
-        key: Option<&BodyKey>,
-        located: &Located,
-        range: &Range<u64>,
-        base: Option<Arc<Held>>,
-        path: ReadPath,
-    ) -> Result<OutputStream, Failure> {
-        let own = located.range();
-        let wanted = range.start.clamp(own.start, own.end) - own.start
-            ..range.end.clamp(own.start, own.end) - own.start;
-        if wanted.is_empty() {
-            return Ok(Box::pin(stream::empty()));
-        }
-        let home = Home::of(set.home);
-        let key = match (key, located.part.seal_id) {
-            (Some(key), Some(seal_id)) => Some(key.with_id(seal_id)),
-            (None, None) => None,
-            _ => return Err(Failure::Damaged("seal of a part")),
-        };
-        if let Some(blob) = &located.part.blob {
-            let (key, len) = (key.as_ref(), located.part.len);
-            let read = BlobRead { home, blob, key, len, range: wanted, base };
-            return self.open_stripes(read, path).await;
-        }
-        let record = body::part_key(home, set.upload, located.number);
-        let found = self.inner.kv.get(&record).instrument(spans::metadata_read()).await?;
-        let found = found.ok_or(Failure::Damaged("body"))?;
-        let stored = body::open(body::Context::Part(set.upload, located.number), &found.value)?;
-        if stored.len() as u64 != located.part.stored_len() {
-            return Err(Failure::Damaged("body"));
-        }
-        Ok(one(slice(&open_inline(key.as_ref(), stored)?, &wanted)))
     }
 }
 
@@ -219,48 +159,19 @@ pub(crate) fn slice(bytes: &Bytes, range: &Range<u64>) -> Bytes {
     bytes.slice(at(range.start)..at(range.end).max(at(range.start)))
 }
 
-/// What is left to read behind the first part.
-struct Rest {
-    engine: Engine,
-    cursor: Cursor,
-    set: PartSet,
-    key: Option<BodyKey>,
-    at: u64,
-    range: Range<u64>,
-    /// Pays for all of it; `None` when there is nothing.
-    base: Option<Arc<Held>>,
-    path: ReadPath,
-}
-
-impl Rest {
-    async fn next(mut self) -> Result<Option<(OutputStream, Self)>, ReadError> {
-        if self.at >= self.range.end {
-            return Ok(None);
-        }
-        let part = self.next_part().await.map_err(|failure| {
-            tracing::error!(upload = %self.set.upload, %failure, "a part could not be read");
-            as_read_error(&failure)
-        })?;
-        Ok(Some((part, self)))
-    }
-
-    async fn next_part(&mut self) -> Result<OutputStream, Failure> {
-        let located = self.cursor.next().await?.ok_or(Failure::Damaged("part"))?;
-        if located.begins != self.at {
-            return Err(Failure::Damaged("part"));
-        }
-        self.at = located.range().end;
-        let (key, base) = (self.key.as_ref(), self.base.clone());
-        self.engine.read_part(self.set, key, &located, &self.range, base, self.path).await
-    }
-}
-
 impl Cursor {
-    fn new(engine: &Engine, set: PartSet, index: Index, (next, begins): (u16, u64)) -> Self {
+    fn new(
+        engine: &Engine,
+        set: PartSet,
+        index: Index,
+        floor: ReadFloor,
+        (next, begins): (u16, u64),
+    ) -> Self {
         Self {
             engine: engine.clone(),
             set,
             index,
+            floor,
             next,
             begins,
             page: VecDeque::new(),
@@ -296,7 +207,7 @@ impl Cursor {
     /// Looks up the next part alone, and ends the cursor behind it. A point read is cached; a scan is not.
     async fn fetch_last(&mut self) -> Result<(), Failure> {
         let key = part::key(Home::of(self.set.home), self.set.upload, self.next);
-        let found = self.engine.inner.kv.get(&key).instrument(spans::metadata_read()).await?;
+        let [found] = self.engine.look_from([key], self.floor).await?;
         let found = found.ok_or(Failure::Damaged("part"))?;
         self.page.push_back((self.next, Part::decode(&found.value)?));
         self.done = true;
@@ -311,8 +222,10 @@ impl Cursor {
             self.done = true;
             return Ok(());
         };
-        let page = self.engine.inner.kv.scan(&range, PAGE_PARTS, Direction::Forward);
-        let page = page.instrument(spans::metadata_read()).await?;
+        // An older part could name a blob that was collected before this read registered.
+        let floor = self.floor.including(self.engine.inner.reads.begin());
+        let page = self.engine.inner.kv.scan_from(&range, PAGE_PARTS, Direction::Forward, floor);
+        let (page, _) = page.instrument(spans::metadata_read()).await?;
         for entry in &page.entries {
             let (_, number) =
                 part::parse_key(entry.key.as_bytes()).ok_or(Failure::Damaged("part"))?;

@@ -181,6 +181,11 @@ impl VersionTarget {
         Place::of(&self.object)
     }
 
+    /// The gate's floor, until the first read takes it.
+    pub(crate) fn floor(&self) -> kv::ReadFloor {
+        *self.floor.0.lock()
+    }
+
     pub(crate) fn is_named(&self) -> bool {
         self.name.is_some()
     }

@@ -18,8 +18,8 @@ use tenancy::action::GetObject;
 use tenancy::{ObjectCheck, ObjectRef};
 use types::{Revision, StorageClass, VersionId, limits};
 
-use crate::bodies::cache::ReadPath;
 use crate::bodies::intake::{BodyTarget, Taken};
+use crate::bodies::route::ReadRoute;
 use crate::engine::Engine;
 use crate::error::{CopyError, Failure, GetError, PutError};
 use crate::metadata::commit::{Committer, Verdict};
@@ -56,8 +56,9 @@ impl Source {
         range: Range<u64>,
     ) -> Result<Option<OutputStream>, CopyError> {
         let StoredObject { object, beside, .. } = &self.stored;
-        let (key, path) = (self.key.as_ref(), ReadPath::Drives);
-        let opened = engine.open_body(object, key, beside.clone(), range, self.began, path);
+        let key = self.key.as_ref();
+        let opened =
+            engine.open_body(object, key, beside.clone(), range, self.began, ReadRoute::direct());
         opened.await.map_err(unreadable)
     }
 }

@@ -14,7 +14,7 @@ use tenancy::Authorized;
 use tenancy::action::ReplicateOwnBucket;
 use types::{BucketId, Revision, VersionId};
 
-use crate::bodies::cache::ReadPath;
+use crate::bodies::route::ReadRoute;
 use crate::engine::Engine;
 use crate::error::{Failure, GetError};
 use crate::metadata::commit::Committer;
@@ -126,9 +126,16 @@ impl Engine {
             let Some(found) = found else { return Ok(None) };
             let key =
                 self.unwrap_key(place.home.bucket(), found.object.seal.as_ref(), None).await?;
-            let (range, path) = (range.clone(), ReadPath::Drives);
+            let range = range.clone();
             if let Some(body) = self
-                .open_body(&found.object, key.as_ref(), found.beside, range, began, path)
+                .open_body(
+                    &found.object,
+                    key.as_ref(),
+                    found.beside,
+                    range,
+                    began,
+                    ReadRoute::direct(),
+                )
                 .await?
             {
                 return Ok(Some(body));

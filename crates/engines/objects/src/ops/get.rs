@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use blobs::digest::ChecksumKind;
 use bytes::Bytes;
-use kv::Versioned;
+use kv::{ReadFloor, Versioned};
 use object_records::object::{Body, Object};
 use object_records::replica::ChangeCause;
 use object_records::{Home, Place, body};
@@ -12,6 +12,7 @@ use types::Revision;
 
 use crate::bodies::cache::{BlobRead, ReadPath};
 use crate::bodies::parts::{one, slice};
+use crate::bodies::route::ReadRoute;
 use crate::bodies::selection::{self, Selected};
 use crate::bodies::stream::Open;
 use crate::engine::Engine;
@@ -40,18 +41,21 @@ impl Engine {
         let place = source.place();
         for _ in 0..LOOKS_MAX {
             let began = self.inner.reads.begin();
+            let floor = source.floor();
             let mut found = self.find_permitted_with_body(&source).await?;
+            let floor = floor.including(found.revision);
             source.check_reader(&found)?;
             let (seal, customer) = (found.object.seal.as_ref(), request.customer_key.as_ref());
             let key = self.unwrap_key(place.home.bucket(), seal, customer).await?;
             request.conditions.check(found.object.etag, found.object.last_modified)?;
             self.check_readable(&found.object)?;
-            let selected = self.select(&found.object, request.selection, began).await?;
+            let selected = self.select(&found.object, request.selection, began, floor).await?;
             let Some((selected, checksum)) = selected else { continue };
             let (beside, range) = (found.beside.take(), selected.range.clone());
             // Nothing that a customer's key has opened outlives the request.
             let path = if customer.is_some() { ReadPath::Drives } else { ReadPath::Cache };
-            let opened = self.open_body(&found.object, key.as_ref(), beside, range, began, path);
+            let route = ReadRoute { path, floor };
+            let opened = self.open_body(&found.object, key.as_ref(), beside, range, began, route);
             if let Some(body) = opened.await? {
                 return Ok(GetResult {
                     info: self.info(place, found, selected, checksum).await,
@@ -75,11 +79,13 @@ impl Engine {
         let place = source.place();
         for _ in 0..LOOKS_MAX {
             let began = self.inner.reads.begin();
+            let floor = source.floor();
             let found = self.find_permitted(&source).await?;
+            let floor = floor.including(found.revision);
             source.check_reader(&found)?;
             check_customer_key(found.object.seal.as_ref(), request.customer_key.as_ref())?;
             request.conditions.check(found.object.etag, found.object.last_modified)?;
-            let selected = self.select(&found.object, request.selection, began).await?;
+            let selected = self.select(&found.object, request.selection, began, floor).await?;
             if let Some((selected, checksum)) = selected {
                 return Ok(self.info(place, found, selected, checksum).await);
             }
@@ -166,6 +172,7 @@ impl Engine {
         object: &Object,
         selection: Selection,
         began: Revision,
+        floor: ReadFloor,
     ) -> Result<Option<(Selected, Option<StoredChecksum>)>, GetError> {
         let Selection::Part(number) = selection else {
             let selected = selection::resolve(selection, object.len)?;
@@ -179,7 +186,7 @@ impl Engine {
             return Ok(Some((selected, object.checksum.clone())));
         };
         let Some(_read) = self.inner.reads.open(began) else { return Ok(None) };
-        let located = self.find_part(set, number.get()).await?;
+        let located = self.find_part(set, number.get(), floor).await?;
         let range = located.begins..located.begins.saturating_add(located.part.len);
         // The kind is the object's, as on AWS: it says what the object's own checksum is made of.
         let kind = object.checksum.as_ref().map_or(ChecksumKind::FullObject, |whole| whole.kind);
@@ -199,7 +206,7 @@ impl Engine {
         beside: Option<Versioned>,
         range: Range<u64>,
         began: Revision,
-        path: ReadPath,
+        route: ReadRoute,
     ) -> Result<Option<OutputStream>, Failure> {
         assert_eq!(key.is_some(), object.seal.is_some(), "exactly a sealed object has a key");
         if let Body::Inline = object.body {
@@ -207,7 +214,7 @@ impl Engine {
             return Ok(Some(one(slice(&plain, &range))));
         }
         let Some(read) = self.inner.reads.open(began) else { return Ok(None) };
-        let stream = self.open_shards(object, key, range, path).await?;
+        let stream = self.open_shards(object, key, range, route).await?;
         Ok(Some(Box::pin(Open::new(stream, read))))
     }
 
@@ -217,13 +224,13 @@ impl Engine {
         object: &Object,
         key: Option<&BodyKey>,
         range: Range<u64>,
-        path: ReadPath,
+        route: ReadRoute,
     ) -> Result<OutputStream, Failure> {
         Ok(match &object.body {
-            Body::Parts(set) => self.open_parts(*set, key, range, path).await?,
+            Body::Parts(set) => self.open_parts(*set, key, range, route).await?,
             Body::Blob { home, blob } if !range.is_empty() => {
                 let (home, len) = (Home::of(*home), object.len);
-                self.open_stripes(BlobRead { home, blob, key, len, range, base: None }, path)
+                self.open_stripes(BlobRead { home, blob, key, len, range, base: None }, route.path)
                     .await?
             }
             Body::Blob { .. } | Body::Inline => one(Bytes::new()),

@@ -9,9 +9,9 @@ use object_records::object::{Body, Object};
 use tenancy::Authorized;
 use tenancy::action::PutObject;
 
-use crate::bodies::cache::ReadPath;
 use crate::bodies::intake::{BodyTarget, Taken};
 use crate::bodies::parts::{one, slice};
+use crate::bodies::route::ReadRoute;
 use crate::engine::Engine;
 use crate::error::{Failure, GetError, PutError};
 use crate::metadata::proof::ReadProof;
@@ -58,7 +58,7 @@ impl BodyReader {
                     &self.object,
                     self.key.as_ref(),
                     range,
-                    ReadPath::Drives,
+                    ReadRoute::direct(),
                 ))
                 .await
             }

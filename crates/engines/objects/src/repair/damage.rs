@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use blobs::{Damage, DamageKind, Held, OnDamage, Relocate};
+use blobs::{Damage, DamageKind, OnDamage, ReadBase, Relocate};
 use futures::FutureExt as _;
 use net::DriveState;
 use object_records::blob::{self, Blob};
@@ -134,10 +134,16 @@ impl Engine {
         range: Range<u64>,
     ) -> Result<OutputStream, Failure> {
         let (on_damage, relocate) = self.callbacks(home);
-        match self.inner.blobs.open(blob.to_stored(), range, on_damage, Some(relocate)).await {
+        let opened = self.inner.blobs.open(blob.to_stored(), range, on_damage, Some(relocate));
+        opened.await.map_err(|error| self.first_read_failure(error))
+    }
+
+    /// The failure of a read that has not given out a byte yet.
+    pub(crate) fn first_read_failure(&self, error: ReadError) -> Failure {
+        match error {
             // Its shards may lie on a machine that has not started since the restore.
-            Err(ReadError::Corrupt) if self.is_adopting() => Err(ReadError::Unavailable.into()),
-            opened => Ok(opened?),
+            ReadError::Corrupt if self.is_adopting() => ReadError::Unavailable.into(),
+            error => error.into(),
         }
     }
 
@@ -147,7 +153,7 @@ impl Engine {
         home: Home,
         blob: &BlobLocation,
         range: Range<u64>,
-        base: Arc<Held>,
+        base: Arc<ReadBase>,
     ) -> OutputStream {
         let (on_damage, relocate) = self.callbacks(home);
         self.inner.blobs.read(blob.to_stored(), range, on_damage, Some(relocate), base)

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use blobs::Held;
+use blobs::ReadBase;
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use keys::frames::{FrameCipher, PLAIN_FRAME_BYTES, TAG_BYTES};
@@ -48,7 +48,7 @@ impl Engine {
         (home, blob): (Home, &BlobLocation),
         cipher: Option<FrameCipher>,
         range: Range<u64>,
-        base: Option<Arc<Held>>,
+        base: Option<Arc<ReadBase>>,
     ) -> Result<OutputStream, Failure> {
         let stored = cipher.as_ref().map_or(range.clone(), |cipher| cipher.sealed_range(&range));
         let is_lazy = base.is_some();

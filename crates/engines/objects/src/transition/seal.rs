@@ -14,8 +14,8 @@ use types::VersionId;
 
 use super::parts::PartWalk;
 use super::{BodyDestination, BodyMove, MovedBody, PartSetDraft};
-use crate::bodies::cache::ReadPath;
 use crate::bodies::intake::{BodyTarget, TakeError};
+use crate::bodies::route::ReadRoute;
 use crate::engine::Engine;
 use crate::error::Failure;
 use crate::metadata::ledger::Ledger;
@@ -140,8 +140,10 @@ impl BodyMove<'_> {
         let Self { engine, place, stored, .. } = *self;
         let PlainPiece { offset, len, md5, blob } = piece;
         let (beside, began) = (stored.beside.clone(), engine.inner.reads.begin());
-        let (range, path) = (offset..offset + len, ReadPath::Drives);
-        let plain = engine.open_body(&stored.object, None, beside, range, began, path).await?;
+        let range = offset..offset + len;
+        let plain = engine
+            .open_body(&stored.object, None, beside, range, began, ReadRoute::direct())
+            .await?;
         let (plain, (send, receive)) = (plain.ok_or(Failure::Contended)?, mpsc::channel(0));
         let asked = blob.map(|blob| blob.asked).unwrap_or_default();
         let target = BodyTarget { home: place.home, asked, key: Some(key) };

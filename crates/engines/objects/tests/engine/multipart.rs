@@ -1,10 +1,16 @@
 //! Multipart uploads.
 
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::TryStreamExt as _;
 use kv::Batch;
+use net::interpose::{Call, Interposed, Interposer};
 use object_records::part::{self, Part};
 use object_records::{Etag, Home, Record as _, pulse};
 use objects::*;
-use types::{UnixMillis, UploadId};
+use tokio::sync::Semaphore;
+use types::{DriveId, UnixMillis, UploadId};
 
 use crate::support::*;
 
@@ -55,6 +61,45 @@ async fn parts_become_an_object() {
     assert!(matches!(replaced, Err(CompleteError::NoSuchUpload)));
     assert_eq!(world.check().await.garbage.len(), 1);
     crate::collect::ends_clean(&world).await;
+}
+
+/// Makes every shard read wait, and adds a permit for it.
+struct CountedReads(Arc<Semaphore>);
+
+#[async_trait::async_trait]
+impl Interposer for CountedReads {
+    async fn before(&self, call: Call, _: DriveId) {
+        if call == Call::Read {
+            self.0.add_permits(1);
+            tokio::task::yield_now().await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_part_is_read_before_the_client_reaches_it() {
+    let world = World::new().await;
+    let upload = world.begin("a").await;
+    let last = bytes(300_000, 2);
+    let etags = [
+        world.part("a", upload, 1, &bytes(PART, 1)).await.etag,
+        world.part("a", upload, 2, &last).await.etag,
+    ];
+    world.complete("a", upload, &[(1, &etags[0]), (2, &etags[1])]).await.expect("made");
+    let reads = Arc::new(Semaphore::new(0));
+    let counter = Arc::new(CountedReads(reads.clone()));
+    let carrier = Interposed::new(world.carrier.clone(), counter);
+    let engine = world.engine_with(|config| config.carrier = carrier).await;
+    let found = engine.get_object(world.on("a").await, GetRequest::default()).await;
+    let mut body = found.expect("an object").body;
+    let mut taken = 0;
+    while taken < PART {
+        taken += body.try_next().await.expect("healthy drives").expect("a piece").len();
+    }
+    // Three shards give two windows of the first part, and one of the second.
+    let begun = tokio::time::timeout(Duration::from_secs(30), reads.acquire_many(9)).await;
+    assert!(begun.is_ok(), "the second part has not begun");
+    assert_eq!(read(body).await.expect("healthy drives"), last);
 }
 
 /// Ranges that begin, end and lie in each part, and each part by its number.

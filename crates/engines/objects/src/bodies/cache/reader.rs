@@ -5,7 +5,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use blobs::Held;
+use blobs::ReadBase;
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use keys::frames::PLAIN_FRAME_BYTES;
@@ -42,7 +42,7 @@ pub(crate) struct BlobRead<'a> {
     /// Not empty.
     pub(crate) range: Range<u64>,
     /// Pays for a read that begins with the first poll.
-    pub(crate) base: Option<Arc<Held>>,
+    pub(crate) base: Option<Arc<ReadBase>>,
 }
 
 impl Engine {
@@ -99,7 +99,7 @@ struct StripeReader {
     missed_until: u64,
     run: Option<DriveRun>,
     /// Pays for each run that begins after the first piece.
-    base: Option<Arc<Held>>,
+    base: Option<Arc<ReadBase>>,
 }
 
 /// One read of the drives. It is consumed to its end even if others fill its stripes meanwhile, because it has read ahead.
