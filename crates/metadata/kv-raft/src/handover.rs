@@ -30,7 +30,7 @@ impl Raft {
                 tracing::info!(from = %replica.id, to = %next, "this process ends: another one leads the metadata");
                 // It fails when the replica does not lead any more.
                 let _ = replica.library.trigger().transfer_leader(*next).await;
-                let _ = shared.within(shared.setup.options.election, shared.replaced(&leader)).await;
+                let _ = shared.within(shared.setup.patience(), shared.replaced(&leader)).await;
             }
             true
         });

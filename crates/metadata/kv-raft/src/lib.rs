@@ -10,7 +10,9 @@
 //! | `replica.rs` | one replica: these two under the consensus library |
 //! | `transport.rs`, `network.rs`, `fence.rs` | what replicas ask each other; who lost what it had acknowledged |
 //! | `pacing.rs` | followers in the leader's process apply in larger batches |
-//! | `remote/` | the same between processes |
+//! | `pipeline.rs`, `round_trips.rs` | appends overlap on a slow line; how slow it is |
+//! | `lease.rs`, `status.rs` | heartbeats, and whether the leader takes writes; figures for health |
+//! | `remote/` | the transport between processes |
 //! | `shared.rs`, `proposer.rs`, `import.rs` | calls: commits, filling |
 //! | `rounds.rs`, `reads.rs`, `watching.rs` | calls: reads and watches |
 //! | `members.rs`, `supervisor.rs`, `compare.rs` | the membership: what is due next, its doing, divergence |
@@ -21,7 +23,7 @@
 //! | `nearest.rs` | a process that may get a replica of its own, or lose it |
 //! | `offline.rs`, `inspect.rs` | beginning again with one replica that is left; reading a stopped one |
 //!
-//! **Commits.** One task takes what is queued, up to three groups under way. A group whose leader is deposed, or whose
+//! **Commits.** One task takes what is queued, up to three groups under way (more on a slow line). A group whose leader is deposed, or whose
 //! answer is lost, is proposed again within the deadline: outcomes are told apart by batch id. What may have been
 //! proposed and has no answer then is [`Outcome::Unknown`]; what surely was not is [`KvError::Unavailable`].
 //!
@@ -49,6 +51,7 @@ mod ids;
 mod import;
 mod inspect;
 mod jump;
+mod lease;
 pub mod log;
 mod machine;
 mod members;
@@ -58,16 +61,19 @@ mod network;
 mod offline;
 mod options;
 mod pacing;
+mod pipeline;
 mod proposal;
 mod proposer;
 mod reads;
 mod remote;
 mod replica;
 mod room;
+mod round_trips;
 mod rounds;
 mod shared;
 mod snapshots;
 mod stalls;
+mod status;
 mod supervisor;
 #[cfg(test)]
 mod tests;
@@ -84,11 +90,11 @@ use std::time::Duration;
 use ::types::{BatchId, DriveId, Revision, SessionId, UnixMillis};
 use futures::future::BoxFuture;
 use kv::engine::queue::{Bounds, Queue, Request, Shut};
-use kv::engine::{Demand, Done, closed, headroom};
+use kv::engine::{Demand, Done, closed};
 use kv::line::Line;
 use kv::{
-    Batch, Direction, Import, Key, KeyRange, Kv, KvError, KvStatus, MemberState, MemberStatus,
-    Outcome, Page, Reader, SessionInfo, Versioned, Watcher, engine,
+    Batch, Direction, Import, Key, KeyRange, Kv, KvError, KvStatus, Outcome, Page, ReadFloor,
+    Reader, SessionInfo, Versioned, Watcher, engine,
 };
 use openraft::async_runtime::watch::WatchReceiver as _;
 use parking_lot::{Mutex, RwLock};
@@ -513,6 +519,7 @@ fn build(options: RaftOptions, runtime: Runtime, paths: Paths) -> Result<Arc<Sha
         sites: None,
         ordered: BTreeSet::new(),
     };
+    let rounds = Arc::new(rounds::Rounds::new(runtime.clock.clone()));
     let setup = Setup {
         cluster: options.cluster.clone(),
         history,
@@ -520,6 +527,7 @@ fn build(options: RaftOptions, runtime: Runtime, paths: Paths) -> Result<Arc<Sha
         options,
         transport: paths.transport,
         fence: Arc::new(Fence::new(peers)),
+        round_trips: Arc::default(),
     };
     Ok(Arc::new(Shared {
         setup: Arc::new(setup),
@@ -539,7 +547,8 @@ fn build(options: RaftOptions, runtime: Runtime, paths: Paths) -> Result<Arc<Sha
         importing: AtomicBool::new(false),
         supervises: AtomicBool::new(supervises),
         bell: Notify::new(),
-        rounds: Arc::default(),
+        rounds,
+        lapse: lease::Lapse::default(),
         comparing: tokio::sync::Mutex::default(),
     }))
 }
@@ -551,6 +560,7 @@ fn start(shared: Arc<Shared>) -> Arc<Raft> {
     let proposer = tokio::spawn(proposer::run(shared.clone()));
     let supervisor = tokio::spawn(Supervisor::new(shared.clone()).run());
     let stalls = tokio::spawn(stalls::run(shared.clone()));
+    let lease = tokio::spawn(lease::watch(shared.clone()));
     let last = shared.clone();
     tokio::spawn(async move {
         // A panic in any of them was reported by the panic hook.
@@ -558,6 +568,7 @@ fn start(shared: Arc<Shared>) -> Arc<Raft> {
         last.closed.send_replace(true);
         let _ = supervisor.await;
         let _ = stalls.await;
+        let _ = lease.await;
         last.stop_all().await;
         stopping.send_replace(true);
     });
@@ -578,14 +589,14 @@ impl Kv for Raft {
     }
 
     async fn multi_get(&self, keys: &[Key]) -> Result<Vec<Option<Versioned>>, KvError> {
-        Ok(self.shared.multi_get(keys, kv::ReadFloor::default()).await?.0)
+        Ok(self.shared.multi_get(keys, ReadFloor::default()).await?.0)
     }
 
     async fn multi_get_from(
         &self,
         keys: &[Key],
-        floor: kv::ReadFloor,
-    ) -> Result<(Vec<Option<Versioned>>, kv::ReadFloor), KvError> {
+        floor: ReadFloor,
+    ) -> Result<(Vec<Option<Versioned>>, ReadFloor), KvError> {
         self.shared.multi_get(keys, floor).await
     }
 
@@ -595,15 +606,29 @@ impl Kv for Raft {
         limit: usize,
         direction: Direction,
     ) -> Result<Page, KvError> {
-        self.shared.scan(range, limit, direction).await
+        Ok(self.shared.scan(range, limit, direction, ReadFloor::default()).await?.0)
+    }
+
+    async fn scan_from(
+        &self,
+        range: &KeyRange,
+        limit: usize,
+        direction: Direction,
+        floor: ReadFloor,
+    ) -> Result<(Page, ReadFloor), KvError> {
+        self.shared.scan(range, limit, direction, floor).await
     }
 
     async fn snapshot(&self) -> Result<Box<dyn Reader>, KvError> {
         self.snapshot_for(self.shared.setup.options.snapshot_life).await
     }
 
+    async fn snapshot_from(&self, floor: ReadFloor) -> Result<Box<dyn Reader>, KvError> {
+        self.shared.snapshot(self.shared.setup.options.snapshot_life, floor).await
+    }
+
     async fn snapshot_for(&self, life: Duration) -> Result<Box<dyn Reader>, KvError> {
-        self.shared.snapshot(life).await
+        self.shared.snapshot(life, ReadFloor::default()).await
     }
 
     async fn import(&self) -> Result<Box<dyn Import>, KvError> {
@@ -660,18 +685,18 @@ impl Kv for Raft {
     }
 
     async fn sessions(&self) -> Result<Vec<SessionInfo>, KvError> {
-        self.shared.at_fresh(|_, machine| machine.sessions()).await
+        self.shared.at_fresh(ReadFloor::default(), |_, machine| machine.sessions()).await
     }
 
     async fn revision(&self) -> Result<Revision, KvError> {
-        self.shared.at_fresh(|_, machine| machine.revision()).await
+        self.shared.at_fresh(ReadFloor::default(), |_, machine| machine.revision()).await
     }
 
     async fn status(&self) -> Result<KvStatus, KvError> {
         if self.shared.is_closed() {
             return Err(closed());
         }
-        Ok(status(&self.shared))
+        Ok(status::status(&self.shared))
     }
 
     async fn close(&self, deadline: Duration) -> Result<(), KvError> {
@@ -684,116 +709,5 @@ impl Kv for Raft {
         waited
             .await
             .ok_or_else(|| unavailable("still writing what was queued when the deadline passed"))
-    }
-}
-
-const STALLED: &str = "it waits for a disk that does not answer";
-
-/// Figures of all replicas, as this process knows them.
-fn status(shared: &Shared) -> KvStatus {
-    let mut status = KvStatus {
-        engine: "raft",
-        commits: shared.commits.load(Ordering::Relaxed),
-        ..KvStatus::default()
-    };
-    let leader = shared.leader.borrow().clone();
-    let leading = leader.as_ref().and_then(|leader| shared.replica(leader.id));
-    let (last, matched) = leading.map_or((None, BTreeMap::new()), |leading| {
-        let metrics = leading.library.metrics();
-        let metrics = metrics.borrow_watched();
-        (metrics.last_log_index, metrics.replication.clone().unwrap_or_default())
-    });
-    let lost = shared.setup.fence.lost().borrow().clone();
-    let troubles = shared.troubles.lock().clone();
-    let elsewhere = shared.running_elsewhere();
-    let Some(membership) = shared.membership() else { return status };
-    let voters: BTreeSet<ReplicaId> = membership.voter_ids().collect();
-    status.replicas = u32::try_from(voters.len()).unwrap_or(u32::MAX);
-    // While the membership changes, a majority of the former voters is needed as well: whoever is new among them bears
-    // no loss yet. The same until the change is carried out.
-    let applied = shared.any().and_then(|replica| replica.applied());
-    let is_done = membership.log_id().as_ref().map(|id| id.index) <= applied;
-    let configs = membership.membership().get_joint_config();
-    let counts = |id: &ReplicaId| is_done && configs.iter().all(|voters| voters.contains(id));
-    for (id, node) in membership.nodes() {
-        let mut member = MemberStatus {
-            id: id.to_string(),
-            drive: id.drive,
-            state: MemberState::Down,
-            applied: None,
-            lag: None,
-            disk_bytes: None,
-            trouble: lost.get(id).or_else(|| troubles.get(&id.drive)).cloned(),
-        };
-        let matched = matched.get(id).cloned().flatten().map(|at| at.index);
-        member.lag = last.zip(matched).map(|(last, at)| last.saturating_sub(at));
-        match shared.replica(*id) {
-            Some(replica) => {
-                let machine = replica.machine.status();
-                let log = replica.log.status();
-                member.applied = machine.applied.index();
-                let disk_bytes = replica.disk_bytes();
-                member.disk_bytes = disk_bytes;
-                member.trouble = replica.trouble().or(member.trouble);
-                status.disk_bytes += disk_bytes.unwrap_or(0);
-                status.syncs += log.syncs + machine.syncs;
-                member.state = match state_of(&replica) {
-                    MemberState::Follower if !counts(id) => MemberState::Learner,
-                    state => state,
-                };
-                if replica.is_stalled() {
-                    (member.state, member.trouble) = (MemberState::Down, Some(STALLED.to_owned()));
-                }
-            }
-            None => match elsewhere.iter().find(|running| running.id == *id) {
-                Some(running) => {
-                    let leads = leader.as_ref().is_some_and(|leader| leader.id == *id);
-                    let reserve = shared.setup.options.reserve_bytes;
-                    show_elsewhere(&mut member, running, (leads, counts(id)), reserve);
-                }
-                None => {
-                    member.trouble.get_or_insert_with(|| format!("{} does not answer", node.place));
-                }
-            },
-        }
-        status.members.push(member);
-    }
-    status
-}
-
-/// Fills in what is known of a replica in another process: whether it leads, whether it counts for a majority, and what is
-/// to stay free on its disk.
-fn show_elsewhere(
-    member: &mut MemberStatus,
-    running: &census::Running,
-    (leads, counts): (bool, bool),
-    reserve: u64,
-) {
-    (member.applied, member.disk_bytes) = (running.applied, running.disk_bytes);
-    member.state = state_elsewhere(running, leads, counts);
-    if member.trouble.is_none() {
-        member.trouble = running.room.and_then(|room| headroom::warning(room, 0, reserve));
-    }
-}
-
-/// Of a replica in another process.
-fn state_elsewhere(running: &census::Running, leads: bool, counts: bool) -> MemberState {
-    match running.is_well {
-        true if leads => MemberState::Leader,
-        true if counts => MemberState::Follower,
-        true => MemberState::Learner,
-        false => MemberState::Down,
-    }
-}
-
-fn state_of(replica: &Replica) -> MemberState {
-    let metrics = replica.library.server_metrics();
-    let state = metrics.borrow_watched().state;
-    match state {
-        openraft::ServerState::Learner => MemberState::Learner,
-        openraft::ServerState::Follower => MemberState::Follower,
-        openraft::ServerState::Candidate => MemberState::Candidate,
-        openraft::ServerState::Leader => MemberState::Leader,
-        openraft::ServerState::Shutdown => MemberState::Down,
     }
 }

@@ -161,6 +161,20 @@ impl Kv for Nearest {
         self.ask(|kv| kv.snapshot()).await
     }
 
+    async fn scan_from(
+        &self,
+        range: &KeyRange,
+        limit: usize,
+        direction: Direction,
+        floor: kv::ReadFloor,
+    ) -> Result<(Page, kv::ReadFloor), KvError> {
+        self.ask(|kv| kv.scan_from(range, limit, direction, floor)).await
+    }
+
+    async fn snapshot_from(&self, floor: kv::ReadFloor) -> Result<Box<dyn Reader>, KvError> {
+        self.ask(|kv| kv.snapshot_from(floor)).await
+    }
+
     async fn snapshot_for(&self, life: Duration) -> Result<Box<dyn Reader>, KvError> {
         self.ask(|kv| kv.snapshot_for(life)).await
     }

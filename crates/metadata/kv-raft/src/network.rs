@@ -19,18 +19,20 @@ use super::fence::{Fence, Known};
 use super::ids::{ReplicaId, ReplicaNode};
 use super::machine::SnapshotData;
 use super::pacing::{self, CommitPacer};
-use super::snapshots;
+use super::round_trips::RoundTrips;
 use super::transport::{
     AppendAnswer, AppendRequest, Ask, Told, TransferAnswer, TransferRequest, Transport, Unreached,
     VoteAnswer, VoteRequest,
 };
-use super::types::{TypeConfig, Vote};
+use super::types::{LogId, TypeConfig, Vote};
+use super::witnesses::HeartbeatRounds;
+use super::{pipeline, snapshots};
 
 /// How long a follower may take to answer. Generous: one whose disk is slow is better waited for than sent the same
 /// again. But as long as it is waited for, the leader keeps all entries that it lacks.
 const APPEND: Duration = Duration::from_secs(10);
 
-type Failed = RPCError<TypeConfig>;
+pub(super) type Failed = RPCError<TypeConfig>;
 
 impl From<Unreached> for Failed {
     fn from(unreached: Unreached) -> Self {
@@ -44,8 +46,10 @@ pub(super) struct Network {
     pub(super) transport: Arc<dyn Transport>,
     pub(super) fence: Arc<Fence>,
     pub(super) clock: Arc<dyn Clock>,
+    pub(super) round_trips: Arc<RoundTrips>,
     /// The highest commit index that this replica has sent to another one.
     pub(super) announced: Arc<AtomicU64>,
+    pub(super) heartbeat_rounds: HeartbeatRounds,
 }
 
 /// A connection of one replica to another.
@@ -55,8 +59,10 @@ pub(super) struct Connection {
     node: ReplicaNode,
     transport: Arc<dyn Transport>,
     fence: Arc<Fence>,
-    clock: Arc<dyn Clock>,
+    pub(super) clock: Arc<dyn Clock>,
+    round_trips: Arc<RoundTrips>,
     announced: Arc<AtomicU64>,
+    heartbeat_rounds: HeartbeatRounds,
     pacer: CommitPacer,
 }
 
@@ -71,13 +77,60 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             transport: self.transport.clone(),
             fence: self.fence.clone(),
             clock: self.clock.clone(),
+            round_trips: self.round_trips.clone(),
             announced: self.announced.clone(),
+            heartbeat_rounds: self.heartbeat_rounds.clone(),
             pacer: CommitPacer::default(),
         }
     }
 }
 
 impl Connection {
+    pub(super) fn round_trip(&self) -> Duration {
+        self.round_trips.to(self.node.node)
+    }
+
+    /// Whether a read waits for the library to hear from a majority.
+    pub(super) fn is_confirming_reads(&self) -> bool {
+        self.heartbeat_rounds.any()
+    }
+
+    /// Sends one append. `committed` is the leader's commit, which the request may understate.
+    pub(super) async fn append(
+        &self,
+        request: AppendRequest,
+        committed: Option<LogId>,
+    ) -> Result<AppendAnswer, Failed> {
+        let (vote, prev) = (request.vote, request.prev_log_id);
+        let committed = committed.map(|commit| commit.index);
+        let last = request.entries.last().map(|entry| entry.log_id).or(prev);
+        let announced = request.leader_commit.map_or(0, |commit| commit.index);
+        self.announced.fetch_max(announced, Ordering::SeqCst);
+        let known = self.fence.known(self.to);
+        let told = tokio::select! {
+            biased;
+            told = self.ask(Ask::Append(request)) => told?,
+            () = self.clock.sleep(APPEND) => return Err(self.silent()),
+        };
+        let Told::Append(answer) = told else { return Err(self.mismatched()) };
+        match &answer {
+            AppendAnswer::Success => {
+                self.fence.acknowledged(self.to, &vote, last, committed);
+            }
+            AppendAnswer::PartialSuccess(upto) => {
+                self.fence.acknowledged(self.to, &vote, *upto, committed);
+            }
+            AppendAnswer::Conflict => {
+                if let Some(prev) = prev {
+                    self.fence.lacks(self.to, &known, &vote, prev);
+                }
+            }
+            AppendAnswer::HigherVote(_) => {}
+        }
+        self.check()?;
+        Ok(answer)
+    }
+
     fn is_to_neighbour(&self) -> bool {
         self.transport.neighbour(self.to).is_some()
     }
@@ -123,10 +176,10 @@ impl RaftNetworkV2<TypeConfig> for Connection {
     where
         S: Stream<Item = AppendRequest> + Send + Unpin + 'static,
     {
-        let requests = match self.is_to_neighbour() {
-            true => pacing::coalesce(requests, self.clock.clone()).boxed(),
-            false => requests.boxed(),
-        };
+        if !self.is_to_neighbour() {
+            return Box::pin(std::future::ready(Ok(pipeline::stream(self, requests.boxed()))));
+        }
+        let requests = pacing::coalesce(requests, self.clock.clone()).boxed();
         stream_append_sequential(self, requests, option)
     }
 
@@ -135,37 +188,11 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         mut request: AppendRequest,
         _option: RPCOption,
     ) -> Result<AppendAnswer, Failed> {
-        let (vote, prev) = (request.vote, request.prev_log_id);
-        let committed = request.leader_commit.map(|commit| commit.index);
-        let last = request.entries.last().map(|entry| entry.log_id).or(prev);
+        let committed = request.leader_commit;
         if self.is_to_neighbour() {
             self.pacer.pace(&mut request, self.clock.monotonic());
         }
-        let announced = request.leader_commit.map_or(0, |commit| commit.index);
-        self.announced.fetch_max(announced, Ordering::SeqCst);
-        let known = self.fence.known(self.to);
-        let told = tokio::select! {
-            biased;
-            told = self.ask(Ask::Append(request)) => told?,
-            () = self.clock.sleep(APPEND) => return Err(self.silent()),
-        };
-        let Told::Append(answer) = told else { return Err(self.mismatched()) };
-        match &answer {
-            AppendAnswer::Success => {
-                self.fence.acknowledged(self.to, &vote, last, committed);
-            }
-            AppendAnswer::PartialSuccess(upto) => {
-                self.fence.acknowledged(self.to, &vote, *upto, committed);
-            }
-            AppendAnswer::Conflict => {
-                if let Some(prev) = prev {
-                    self.fence.lacks(self.to, &known, &vote, prev);
-                }
-            }
-            AppendAnswer::HigherVote(_) => {}
-        }
-        self.check()?;
-        Ok(answer)
+        self.append(request, committed).await
     }
 
     async fn vote(&mut self, request: VoteRequest, _: RPCOption) -> Result<VoteAnswer, Failed> {
@@ -256,7 +283,9 @@ mod tests {
             transport: Arc::new(Silent),
             fence: Arc::new(Fence::new(Peers::new())),
             clock: clock.clone(),
+            round_trips: Arc::default(),
             announced: Arc::default(),
+            heartbeat_rounds: HeartbeatRounds::default(),
         };
         let mut connection = network.new_client(id(2), &ReplicaNode::default()).await;
         let vote = Vote::new_committed(1, id(1));

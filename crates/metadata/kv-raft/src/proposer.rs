@@ -14,6 +14,7 @@ use kv::{KvError, Outcome};
 use tokio::sync::Semaphore;
 
 use super::proposal::Proposal;
+use super::round_trips::FAR;
 use super::shared::{NotReplicated, Shared};
 
 /// What one group may hold.
@@ -22,13 +23,34 @@ const GROUP: Bounds = Bounds { requests: 512, bytes: 8 << 20 };
 const PATIENCE_LEAST: u32 = 4;
 /// Groups under way.
 const FLIGHTS: u32 = 3;
+/// Further groups on a slow line, where a commit would otherwise wait up to two round trips for a flight.
+const EXTRA_FLIGHTS: u32 = 8;
+/// Most of them that start within one round trip.
+const EXTRA_FLIGHTS_PER_ROUND_TRIP: u32 = 4;
+/// What one of them may hold.
+const EXTRA_GROUP: Bounds = Bounds { requests: 512, bytes: 1 << 20 };
 
 /// Runs until the queue is shut and empty, and all groups are answered.
 pub(super) async fn run(shared: Arc<Shared>) {
     let flights = Arc::new(Semaphore::new(FLIGHTS as usize));
-    // While all flights are under way, what comes gathers in the queue.
-    while let Ok(flight) = flights.clone().acquire_owned().await {
-        let Some(requests) = shared.queue.take_async(GROUP).await else { break };
+    let extra_flights = Arc::new(Semaphore::new(EXTRA_FLIGHTS as usize));
+    loop {
+        let extra_flight = async {
+            let round_trip = shared.setup.round_trips.longest();
+            if round_trip < FAR {
+                return None;
+            }
+            shared.setup.runtime.clock.sleep(round_trip / EXTRA_FLIGHTS_PER_ROUND_TRIP).await;
+            extra_flights.clone().acquire_owned().await.ok()
+        };
+        // While all flights are under way, what comes gathers in the queue.
+        let (flight, bounds) = tokio::select! {
+            biased;
+            Ok(flight) = flights.clone().acquire_owned() => (flight, GROUP),
+            Some(flight) = extra_flight => (flight, EXTRA_GROUP),
+            else => break,
+        };
+        let Some(requests) = shared.queue.take_async(bounds).await else { break };
         let shared = shared.clone();
         tokio::spawn(async move {
             carry(&shared, requests).await;
@@ -36,6 +58,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         });
     }
     let _ = flights.acquire_many(FLIGHTS).await;
+    let _ = extra_flights.acquire_many(EXTRA_FLIGHTS).await;
 }
 
 /// Has one group carried out.

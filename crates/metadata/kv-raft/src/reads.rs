@@ -22,6 +22,10 @@ pub(super) const LATE: Duration = Duration::from_millis(250);
 /// The same for a range, which may be slow on every replica.
 const RANGE_LATE: Duration = Duration::from_secs(1);
 
+fn floor_of(view: &dyn Shown) -> ReadFloor {
+    ReadFloor::at(view.revision())
+}
+
 impl Shared {
     /// See [`kv::Kv::get`].
     pub(super) async fn get(&self, key: &Key) -> Result<Option<Versioned>, KvError> {
@@ -39,35 +43,56 @@ impl Shared {
         keys: &[Key],
         floor: ReadFloor,
     ) -> Result<(Vec<Option<Versioned>>, ReadFloor), KvError> {
-        let replica = match floor.revision().and_then(|revision| self.showing(revision)) {
-            Some(replica) => replica,
-            None => self.fresh().await?,
-        };
-        let floor = replica.machine.revision().map_or(floor, ReadFloor::at);
-        if let Some(found) = replica.machine.cached(|view| view.all_cached(keys)) {
-            return Ok((found, floor));
+        let replica = self.at_floor(floor).await?;
+        let cached = |view: &dyn Shown| Some((view.all_cached(keys)?, floor_of(view)));
+        if let Some(found) = replica.machine.cached(cached) {
+            return Ok(found);
         }
         let keys: Arc<[Key]> = keys.into();
-        let read = move |view: &dyn Shown| keys.iter().map(|key| view.get(key)).collect();
-        Ok((self.read(replica, Extent::Keys, read).await?, floor))
+        let read = move |view: &dyn Shown| {
+            let found: Result<Vec<_>, KvError> = keys.iter().map(|key| view.get(key)).collect();
+            Ok((found?, floor_of(view)))
+        };
+        self.read(replica, Extent::Keys, read).await
     }
 
-    /// The best replica to read, if it has this revision already.
-    fn showing(&self, revision: Revision) -> Option<Arc<Replica>> {
+    /// A replica that has reached `floor`, or else one that is up to date.
+    async fn at_floor(&self, floor: ReadFloor) -> Result<Arc<Replica>, KvError> {
+        let Some(revision) = floor.revision() else { return self.fresh().await };
+        // The notice of a commit that another request has just made is usually on its way, and arrives before a new round ends.
+        tokio::select! {
+            biased;
+            Some(replica) = self.showing(revision) => Ok(replica),
+            fresh = self.fresh() => fresh,
+        }
+    }
+
+    /// The best replica to read, as soon as it has this revision.
+    async fn showing(&self, revision: Revision) -> Option<Arc<Replica>> {
         let leader = self.leader.borrow().as_ref().map(|leader| leader.id);
         let replica = self.readable(leader, None).filter(|_| !self.is_closed())?;
-        replica.machine.revision().is_ok_and(|shown| shown >= revision).then_some(replica)
+        loop {
+            let next = replica.applied().map_or(0, |index| index + 1);
+            if replica.machine.revision().ok()? >= revision {
+                return Some(replica);
+            }
+            replica.machine.applied_at_least(next).await.ok()?;
+        }
     }
 
-    /// See [`kv::Kv::scan`].
+    /// See [`kv::Kv::scan_from`].
     pub(super) async fn scan(
         &self,
         range: &KeyRange,
         limit: usize,
         direction: Direction,
-    ) -> Result<Page, KvError> {
-        let (replica, range) = (self.fresh().await?, range.clone());
-        self.read(replica, Extent::Range, move |view| view.scan(&range, limit, direction)).await
+        floor: ReadFloor,
+    ) -> Result<(Page, ReadFloor), KvError> {
+        let replica = self.at_floor(floor).await?;
+        let range = range.clone();
+        let read =
+            move |view: &dyn Shown| Ok((view.scan(&range, limit, direction)?, floor_of(view)));
+        self.read(replica, Extent::Range, read).await
     }
 
     /// Reads at `first`, which is up to date, and also at another replica when `first` fails or is late.
@@ -123,12 +148,13 @@ impl Shared {
         Ok(found)
     }
 
-    /// Calls the machine of an up-to-date replica, and that of another one if the first stops just then.
+    /// Calls the machine of a replica that is fresh enough for `floor`, and that of another one if the first stops just then.
     pub(super) async fn at_fresh<T>(
         &self,
+        floor: ReadFloor,
         call: impl Fn(ReplicaId, &MachineHandle) -> Result<T, KvError>,
     ) -> Result<T, KvError> {
-        let first = self.fresh().await?;
+        let first = self.at_floor(floor).await?;
         let result = call(first.id, &first.machine);
         if result.is_ok() || self.another(first.id).is_none() {
             return result;
@@ -141,13 +167,14 @@ impl Shared {
     pub(super) async fn snapshot(
         self: &Arc<Self>,
         life: Duration,
+        floor: ReadFloor,
     ) -> Result<Box<dyn Reader>, KvError> {
         let open = |replica, machine: &MachineHandle| {
             let inner = machine.snapshot(life)?;
             Ok(Box::new(Minding { inner, replica, shared: Arc::downgrade(self) })
                 as Box<dyn Reader>)
         };
-        self.at_fresh(open).await
+        self.at_fresh(floor, open).await
     }
 
     /// Resolves once this replica is stalled and a retry could use another one.

@@ -28,12 +28,13 @@ use super::machine::{self, Cause, Failure, Machine, MachineHandle, MachineOption
 use super::network::Network;
 use super::options::{Place, RaftOptions};
 use super::reads::LATE;
-use super::snapshots;
+use super::round_trips::RoundTrips;
 use super::transport::{
     Answering, Ask, Chunks, Proposed, SnapshotMeta, Told, Transport, Unreached,
 };
 use super::types::{LeaderId, Payload, TypeConfig, Vote};
-use super::witnesses::ReadConfirmer;
+use super::witnesses::{HeartbeatRounds, ReadConfirmer};
+use super::{lease, snapshots};
 
 /// The consensus library.
 pub(super) type Library = openraft::Raft<TypeConfig, Machine>;
@@ -57,6 +58,7 @@ pub(super) struct Setup {
     pub(super) options: RaftOptions,
     pub(super) transport: Arc<dyn Transport>,
     pub(super) fence: Arc<Fence>,
+    pub(super) round_trips: Arc<RoundTrips>,
 }
 
 /// Why a replica is not open.
@@ -120,14 +122,21 @@ impl Setup {
         identity::read_at(place, &self.cluster, Some(self.history))
     }
 
+    /// The timeout of an exchange with other replicas that takes up to two round trips.
+    pub(super) fn patience(&self) -> Duration {
+        self.options.election + 2 * self.round_trips.longest()
+    }
+
     fn config(&self) -> Result<Arc<Config>, NotOpened> {
         let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         let entries = self.options.snapshot_entries;
         let config = Config {
             cluster_name: self.cluster.clone(),
-            heartbeat_interval: millis(self.options.heartbeat),
+            // See `lease.rs`.
+            enable_heartbeat: false,
+            heartbeat_interval: millis(lease::heartbeat_timeout(&self.options)),
             election_timeout_min: millis(self.options.election),
-            election_timeout_max: millis(self.options.election * 2),
+            election_timeout_max: millis(lease::term(&self.options)),
             install_snapshot_timeout: 600_000,
             max_payload_entries: 64,
             replication_lag_threshold: 2 * entries,
@@ -317,12 +326,15 @@ impl Replica {
         let log = Arc::new(log);
         let handle = machine.handle();
         let announced = Arc::<AtomicU64>::default();
+        let heartbeat_rounds = HeartbeatRounds::default();
         let network = Network {
             from: id,
             transport: setup.transport.clone(),
             fence: setup.fence.clone(),
             clock: setup.runtime.clock.clone(),
+            round_trips: setup.round_trips.clone(),
             announced: announced.clone(),
+            heartbeat_rounds: heartbeat_rounds.clone(),
         };
         let store = LogStore::new(log.clone());
         let library =
@@ -339,7 +351,15 @@ impl Replica {
             handle.clone(),
             setup.runtime.clock.clone(),
         ));
-        let reads = ReadConfirmer::new(setup, id, library.clone(), handle.clone(), announced);
+        tokio::spawn(lease::send_heartbeats(library.clone(), setup.options.heartbeat));
+        let reads = ReadConfirmer::new(
+            setup,
+            id,
+            library.clone(),
+            handle.clone(),
+            announced,
+            heartbeat_rounds,
+        );
         Ok(Arc::new(Self {
             id,
             place: place.clone(),
@@ -651,7 +671,7 @@ impl Answering for Replica {
                 Told::Transfer(answer.map_err(unreached)?)
             }
             Ask::Propose(payload) => Told::Proposed(self.propose(payload).await),
-            Ask::ReadIndex => Told::ReadIndex(self.reads.read_index(None).await),
+            Ask::ReadIndex => Told::ReadIndex(self.reads.leased_index().await),
             Ask::WitnessedIndex(seen) => Told::ReadIndex(self.reads.read_index(Some(seen)).await),
             Ask::Witness(asked) => Told::Witnessed(self.reads.witness(asked)),
             Ask::Hash(at) => Told::Hashes(self.hash_at(at).await.map_err(unreached)?),

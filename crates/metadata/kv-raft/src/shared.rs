@@ -18,6 +18,7 @@ use tokio::sync::{Notify, watch};
 
 use super::census::{Census, Holds, Report, Running, Spot};
 use super::ids::{ReplicaId, ReplicaNode};
+use super::lease::Lapse;
 use super::options::{Place, Site};
 use super::reads::LATE;
 use super::replica::{Replica, Setup};
@@ -96,7 +97,7 @@ async fn ask_for_index(
         biased;
         told = asking => told,
         _ = known.changed() => return ReadIndex::NotHere("the leader changed".to_owned()),
-        () = setup.runtime.clock.sleep(2 * setup.options.election) => {
+        () = setup.runtime.clock.sleep(setup.options.election + setup.patience()) => {
             return ReadIndex::NotHere("the leader is silent".to_owned());
         }
     };
@@ -138,6 +139,7 @@ pub(super) struct Shared {
     pub(super) bell: Notify,
     /// Questions for the read index of a leader in another process.
     pub(super) rounds: Arc<Rounds>,
+    pub(super) lapse: Lapse,
     /// Held by the comparison that is under way.
     pub(super) comparing: tokio::sync::Mutex<()>,
 }
@@ -346,7 +348,10 @@ impl Shared {
         let answers = self.within(patience, attempts).await;
         let repeated = doubted.load(Ordering::Relaxed);
         match answers {
-            Some(answers) => Ok(Replicated { answers, repeated }),
+            Some(answers) => {
+                self.lapse.end();
+                Ok(Replicated { answers, repeated })
+            }
             None => Err(NotReplicated {
                 doubtful: repeated || under_way.load(Ordering::Relaxed),
                 error: self.unavailable(),
@@ -542,6 +547,10 @@ impl Shared {
             self.setup.fence.report(id, why);
         }
         if let Some(asked) = asked {
+            if let Some(spot) = report.spots.first() {
+                let now = self.setup.runtime.clock.monotonic();
+                self.setup.round_trips.record(spot.node.node, asked, now);
+            }
             self.census.hear(asked, report.spots);
         }
         if let Some((as_of, voters)) = report.voters {

@@ -38,9 +38,9 @@ pub(crate) enum Ask {
     Transfer(TransferRequest),
     /// To put a proposal into the log; only the leader does.
     Propose(Payload),
-    /// Up to which entry a read that begins now must see; only the leader says.
+    /// Up to which entry a read that begins now must see; only a leader that takes writes says.
     ReadIndex,
-    /// The same, by a process that has seen these witnesses since its reads began.
+    /// The same of any leader, by a process that has seen these witnesses since its reads began.
     WitnessedIndex(Witnesses),
     /// By the leader: which of these replicas are in this process and still follow it.
     Witness(Witnesses),

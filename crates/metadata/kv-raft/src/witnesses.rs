@@ -17,14 +17,40 @@ use runtime::Clock;
 
 use super::fence::Fence;
 use super::ids::ReplicaId;
+use super::lease;
 use super::machine::MachineHandle;
 use super::replica::{Library, Setup};
+use super::round_trips::RoundTrips;
 use super::rounds::Rounds;
 use super::transport::{Ask, ReadIndex, Told, Transport, Witnesses};
 use super::types::{LeaderId, LogId, Membership};
 
-/// A silent machine delays one round by this much; the next round asks another.
+/// A silent machine delays one round by this much, and two round trips to the nearest majority; the next round asks another.
 const WITNESS_PATIENCE: Duration = Duration::from_millis(100);
+
+/// Counts the library's rounds that are under way at one replica, for [`super::pipeline`].
+#[derive(Clone, Default)]
+pub(super) struct HeartbeatRounds(Arc<AtomicUsize>);
+
+/// Counts as a round until it is dropped.
+pub(super) struct HeartbeatRound<'a>(&'a AtomicUsize);
+
+impl HeartbeatRounds {
+    pub(super) fn begin(&self) -> HeartbeatRound<'_> {
+        self.0.fetch_add(1, Ordering::SeqCst);
+        HeartbeatRound(&self.0)
+    }
+
+    pub(super) fn any(&self) -> bool {
+        self.0.load(Ordering::SeqCst) > 0
+    }
+}
+
+impl Drop for HeartbeatRound<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::SeqCst);
+    }
+}
 
 /// The reads' side of one replica.
 pub(super) struct ReadConfirmer {
@@ -36,8 +62,11 @@ pub(super) struct ReadConfirmer {
     clock: Arc<dyn Clock>,
     /// See [`super::network::Network::announced`].
     announced: Arc<AtomicU64>,
-    /// The time limit of the library's round.
+    round_trips: Arc<RoundTrips>,
+    /// The time limit of the library's round on a fast line.
     election: Duration,
+    lease_term: Duration,
+    heartbeat_rounds: HeartbeatRounds,
     rounds: Arc<Rounds>,
     /// Rises when the machines that were asked did not do.
     turn: AtomicUsize,
@@ -67,6 +96,7 @@ impl ReadConfirmer {
         library: Library,
         machine: MachineHandle,
         announced: Arc<AtomicU64>,
+        heartbeat_rounds: HeartbeatRounds,
     ) -> Arc<Self> {
         Arc::new(Self {
             id,
@@ -76,8 +106,11 @@ impl ReadConfirmer {
             fence: setup.fence.clone(),
             clock: setup.runtime.clock.clone(),
             announced,
+            round_trips: setup.round_trips.clone(),
             election: setup.options.election,
-            rounds: Arc::default(),
+            lease_term: lease::term(&setup.options),
+            heartbeat_rounds,
+            rounds: Arc::new(Rounds::new(setup.runtime.clock.clone())),
             turn: AtomicUsize::new(0),
         })
     }
@@ -85,6 +118,14 @@ impl ReadConfirmer {
     /// Answers [`Ask::Witness`].
     pub(super) fn witness(&self, asked: Witnesses) -> Witnesses {
         seen_here(&*self.transport, asked.leader, asked.voters)
+    }
+
+    /// Answers [`Ask::ReadIndex`]. A leader without a lease refuses, so the answer also shows that it takes writes.
+    pub(super) async fn leased_index(self: &Arc<Self>) -> ReadIndex {
+        if !lease::is_held(&self.library, self.lease_term) {
+            return ReadIndex::NotHere("it does not hold the leader's lease".to_owned());
+        }
+        self.read_index(None).await
     }
 
     /// The entry up to which a read that begins now must see, if this replica leads. `brought` were seen by the reader.
@@ -121,20 +162,37 @@ impl ReadConfirmer {
     }
 
     async fn round(self: Arc<Self>) -> ReadIndex {
-        let heard = runtime::timeout(&*self.clock, WITNESS_PATIENCE, self.ask_others()).await;
-        if let Some(index) = heard.and_then(|heard| self.confirmed(&heard)) {
+        let stored = self.library.server_metrics().borrow_watched().membership_config.clone();
+        let patience = WITNESS_PATIENCE + 2 * self.round_trips.to_majority(&stored);
+        let turn = self.turn.load(Ordering::Relaxed);
+        let mut witnessed = std::pin::pin!(async { self.confirmed(&self.ask_others(turn).await) });
+        let outcome = runtime::timeout(&*self.clock, patience, &mut witnessed).await;
+        if let Some(Some(index)) = outcome {
             return ReadIndex::At(index);
         }
-        self.turn.fetch_add(1, Ordering::Relaxed);
+        // Overlapping rounds that asked the same machines advance the turn only once.
+        self.turn.fetch_max(turn + 1, Ordering::Relaxed);
+        // The line may be slower than its estimate, so late witnesses still count.
+        tokio::select! {
+            biased;
+            Some(index) = witnessed, if outcome.is_none() => ReadIndex::At(index),
+            index = self.heartbeat_round() => index,
+        }
+    }
+
+    async fn heartbeat_round(&self) -> ReadIndex {
+        let _round = self.heartbeat_rounds.begin();
+        // The round's heartbeat waits for the answer to the previous one.
+        let patience = self.election + 2 * self.round_trips.longest();
         let option = LinearizerOption::new(Some(Duration::ZERO), true);
-        match self.library.get_read_linearizer(option.with_wait_timeout(self.election)).await {
+        match self.library.get_read_linearizer(option.with_wait_timeout(patience)).await {
             Ok(linearizer) => ReadIndex::At(linearizer.read_log_id().index()),
             Err(error) => ReadIndex::NotHere(error.to_string()),
         }
     }
 
     /// Asks just enough other machines for their witnesses.
-    async fn ask_others(&self) -> Vec<Witnesses> {
+    async fn ask_others(&self, turn: usize) -> Vec<Witnesses> {
         let Some(LogId { leader_id: leader, .. }) = self.own_entry() else { return Vec::new() };
         let stored = self.library.server_metrics().borrow_watched().membership_config.clone();
         let mut counted = seen_here(&*self.transport, leader, stored.voter_ids()).voters;
@@ -145,8 +203,8 @@ impl ReadConfirmer {
             }
         }
         let mut machines: Vec<_> = machines.into_values().collect();
-        let turn = self.turn.load(Ordering::Relaxed).checked_rem(machines.len());
-        machines.rotate_left(turn.unwrap_or(0));
+        let first = turn.checked_rem(machines.len());
+        machines.rotate_left(first.unwrap_or(0));
         let mut questions = Vec::new();
         for voters in machines {
             if is_majority(stored.membership(), |id| counted.contains(id)) {

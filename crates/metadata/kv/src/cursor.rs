@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use types::limits::KV_SCAN_MAX_ENTRIES;
 
-use crate::{Direction, Entry, Key, KeyRange, Kv, KvError, Page, Reader};
+use crate::{Direction, Entry, Key, KeyRange, Kv, KvError, Page, Reader, RequestReader};
 
 /// Entries per page unless the caller sets another size.
 const PAGE_ENTRIES: usize = 256;
@@ -22,6 +22,7 @@ pub struct Cursor<'a> {
 enum Source<'a> {
     Snapshot(&'a dyn Reader),
     Live(&'a dyn Kv),
+    Request(&'a RequestReader<'a>),
 }
 
 impl<'a> Cursor<'a> {
@@ -34,6 +35,11 @@ impl<'a> Cursor<'a> {
     /// entries, but two pages may show different revisions.
     pub fn live(kv: &'a dyn Kv, range: KeyRange) -> Self {
         Self::over(Source::Live(kv), range)
+    }
+
+    /// As [`Self::live`], but at any revision that `reader` allows.
+    pub fn of_request(reader: &'a RequestReader<'a>, range: KeyRange) -> Self {
+        Self::over(Source::Request(reader), range)
     }
 
     fn over(source: Source<'a>, range: KeyRange) -> Self {
@@ -71,6 +77,7 @@ impl<'a> Cursor<'a> {
             let page = match self.source {
                 Source::Snapshot(reader) => reader.scan(range, limit, direction).await?,
                 Source::Live(kv) => kv.scan(range, limit, direction).await?,
+                Source::Request(reader) => reader.scan(range, limit, direction).await?,
             };
             self.rest = page.rest_of(range, direction);
             self.page = page.entries.into();

@@ -182,6 +182,22 @@ impl Kv for Interposed {
         Ok(self.by.snapshot(self.inner().snapshot().await?))
     }
 
+    async fn scan_from(
+        &self,
+        range: &KeyRange,
+        limit: usize,
+        way: Direction,
+        floor: crate::ReadFloor,
+    ) -> Result<(Page, crate::ReadFloor), KvError> {
+        self.by.before(Call::Scan).await?;
+        self.inner().scan_from(range, limit, way, floor).await
+    }
+
+    async fn snapshot_from(&self, floor: crate::ReadFloor) -> Result<Box<dyn Reader>, KvError> {
+        self.by.before(Call::Snapshot).await?;
+        Ok(self.by.snapshot(self.inner().snapshot_from(floor).await?))
+    }
+
     async fn snapshot_for(&self, life: Duration) -> Result<Box<dyn Reader>, KvError> {
         self.by.before(Call::Snapshot).await?;
         Ok(self.by.snapshot(self.inner().snapshot_for(life).await?))

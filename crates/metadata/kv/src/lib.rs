@@ -54,11 +54,11 @@ use types::{BatchId, ErrorKind, Revision, SessionId, UnixMillis};
 pub use batch::{Batch, BatchTooLarge, Guard, Write, decode_counter, encode_counter};
 pub use commit_known::{commit_known, commit_repeating};
 pub use cursor::Cursor;
-pub use floor::ReadFloor;
+pub use floor::{ReadFloor, RequestReader};
 pub use key::{CONTROL_SPACE, DATA_SPACE, InvalidKey, Key, KeyRange, decode_text, encode_text};
 pub use new_keys::NewKeyRun;
 pub use slices::{ShardStatus, Slices};
-pub use snapshot::read_snapshot;
+pub use snapshot::{read_snapshot, read_snapshot_from};
 pub use transact::{Attempt, Contended, transact, transact_with};
 
 /// A value and the revision of the batch that put it.
@@ -311,9 +311,26 @@ pub trait Kv: Send + Sync + 'static {
         direction: Direction,
     ) -> Result<Page, KvError>;
 
+    /// As [`Self::scan`], but any revision from `floor` on will do. Also gives a floor that includes the page's revision;
+    /// that floor is unknown if the engine cannot tell the revision.
+    async fn scan_from(
+        &self,
+        range: &KeyRange,
+        limit: usize,
+        direction: Direction,
+        _floor: ReadFloor,
+    ) -> Result<(Page, ReadFloor), KvError> {
+        Ok((self.scan(range, limit, direction).await?, ReadFloor::default()))
+    }
+
     /// A reader at the newest revision. Its life is bounded (minutes); afterwards it answers
     /// [`KvError::SnapshotExpired`].
     async fn snapshot(&self) -> Result<Box<dyn Reader>, KvError>;
+
+    /// As [`Self::snapshot`], but any revision from `floor` on will do.
+    async fn snapshot_from(&self, _floor: ReadFloor) -> Result<Box<dyn Reader>, KvError> {
+        self.snapshot().await
+    }
 
     /// As [`Self::snapshot`], for work that takes as long as it takes, such as a backup. What it shows is kept on
     /// disk until it is dropped or `life` is over.
@@ -399,9 +416,9 @@ pub struct KvStatus {
     /// Why the only copy is not as it should be, for people; `None` when all is well, and where there are members. It is
     /// not told to other processes.
     pub trouble: Option<String>,
-    /// Set while an outside database serves reads but commits nothing. [`Self::trouble`] has the cause.
+    /// Set while the store commits nothing, though it may serve reads. [`Self::trouble`] or that of a member has the cause.
     pub refuses_writes: bool,
-    /// Risks in the set-up of an outside database, each with its remedy.
+    /// Risks in the set-up, each with its remedy.
     pub warnings: Vec<String>,
 }
 

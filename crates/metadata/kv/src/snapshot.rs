@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use types::Revision;
 
-use crate::{Direction, Key, KeyRange, Kv, KvError, Page, Reader, Step, Versioned};
+use crate::{Direction, Key, KeyRange, Kv, KvError, Page, ReadFloor, Reader, Step, Versioned};
 
 /// Most snapshots of one call: five replicas survive two losses.
 const SNAPSHOTS_MAX: u32 = 3;
@@ -18,8 +18,24 @@ const SNAPSHOTS_MAX: u32 = 3;
 ///
 /// # Errors
 /// The error of the last run, or that of taking a snapshot.
-pub async fn read_snapshot<T, E, F>(
+pub fn read_snapshot<T, E, F>(
     kv: &dyn Kv,
+    read: impl FnMut(Arc<dyn Reader>) -> F,
+) -> impl Future<Output = Result<T, E>>
+where
+    F: Future<Output = Result<T, E>>,
+    E: From<KvError>,
+{
+    read_snapshot_from(kv, ReadFloor::default(), read)
+}
+
+/// As [`read_snapshot`], but any revision from `floor` on will do.
+///
+/// # Errors
+/// As [`read_snapshot`].
+pub async fn read_snapshot_from<T, E, F>(
+    kv: &dyn Kv,
+    floor: ReadFloor,
     mut read: impl FnMut(Arc<dyn Reader>) -> F,
 ) -> Result<T, E>
 where
@@ -28,7 +44,7 @@ where
 {
     let mut taken = 0;
     loop {
-        let inner = kv.snapshot().await?;
+        let inner = kv.snapshot_from(floor).await?;
         taken += 1;
         let snapshot = Arc::new(TrackedSnapshot { inner, has_expired: AtomicBool::new(false) });
         match read(snapshot.clone()).await {

@@ -13,8 +13,9 @@ use placement::{Drive, DriveRole};
 
 use crate::health::{Findings, HealthCheck};
 
-/// Shorter than a report waits, so that a silent peer does not make the findings late.
-const PEER_PATIENCE: Duration = Duration::from_millis(400);
+/// Shorter than a report waits, so that a silent peer does not make the findings late. Longer than a round trip of
+/// 500 ms.
+const PEER_PATIENCE: Duration = Duration::from_millis(600);
 /// Drives that one sentence names.
 const NAMED_MAX: usize = 6;
 

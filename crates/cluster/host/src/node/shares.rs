@@ -18,7 +18,7 @@ const NAME: &str = "upkeep-shares";
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The interval at which the leader asks the machines whether they can work. Gossip reports dead ones sooner.
 const SURVEY_EVERY: Duration = Duration::from_secs(10);
-const SURVEY_PATIENCE: Duration = Duration::from_millis(500);
+const SURVEY_PATIENCE: Duration = Duration::from_secs(1);
 
 struct ClusterPeers {
     /// Weak, because the node's listener holds the engine.

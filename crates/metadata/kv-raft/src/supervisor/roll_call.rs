@@ -32,7 +32,7 @@ impl Supervisor {
             let is_complete = |now: &Metrics| picture.up.iter().all(|id| has_answered(now, id));
             library.wait(None).metrics(is_complete, "roll call").await.ok().map(drop)
         };
-        self.shared.within(self.shared.setup.options.election, all_answer).await;
+        self.shared.within(self.shared.setup.patience(), all_answer).await;
         let metrics = library.metrics().borrow_watched().clone();
         picture.up.retain(|id| has_answered(&metrics, id));
         picture.next().filter(needs_proof)

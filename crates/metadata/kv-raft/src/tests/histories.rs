@@ -21,6 +21,7 @@ const PATIENCE: Duration = Duration::from_secs(240);
 struct Nodes {
     bed: Bed,
     stores: Vec<Arc<Raft>>,
+    wires: Arc<Wires>,
     faults: Arc<Faulty>,
     dice: SimEntropy,
     clock: Arc<dyn runtime::Clock>,
@@ -71,7 +72,7 @@ impl Nodes {
             stores.push(store);
         }
         let clock = Runtime::real().clock;
-        Self { bed, stores, faults, dice: SimEntropy::new(seed), clock }
+        Self { bed, stores, wires, faults, dice: SimEntropy::new(seed), clock }
     }
 
     fn doors(&self) -> Vec<Arc<dyn Kv>> {
@@ -160,6 +161,22 @@ async fn three_nodes_under_faults_are_linearizable() {
     let doors = nodes.doors();
     let summary = nodes.run(doors, soak::size(3000, 6000), 11).await;
     assert!(summary.committed > 500, "{summary:?}");
+}
+
+/// Appends, read rounds and groups overlap here, and the faults reorder them.
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn three_distant_nodes_under_faults_are_linearizable() {
+    let nodes = Nodes::start(3, 15).await;
+    nodes.wires.set_round_trip(round_trips::FAR);
+    // These nodes take no census, which would measure the line.
+    for store in &nodes.stores {
+        for place in nodes.bed.options.places.iter().cycle().take(9) {
+            store.shared.setup.round_trips.record(place.node, Duration::ZERO, round_trips::FAR);
+        }
+    }
+    let doors = nodes.doors();
+    let summary = nodes.run(doors, soak::size(1000, 6000), 15).await;
+    assert!(summary.committed > 100, "{summary:?}");
 }
 
 /// Processes without a replica ask whichever node answers, over lines that lose things.

@@ -22,6 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ::types::{BatchId, DriveId, NodeId, SessionId, UnixMillis};
+use kv::{MemberState, MemberStatus};
 use runtime::Runtime;
 use runtime::disk::{RealDisk, SimDisk};
 

@@ -125,10 +125,57 @@ async fn a_follower_and_the_leader_confirm_a_read_and_its_floor_needs_neither_ag
         machines.stop(number).await;
     }
     assert_eq!(follower.multi_get_from(&keys, floor).await.expect("reads").0, found);
+    let range = KeyRange::prefix(&keys[0]);
+    let scan = follower.scan_from(&range, 1, Direction::Forward, floor).await;
+    let (page, shown) = scan.expect("scans");
+    assert!(page.entries.len() == 1 && shown.revision() >= floor.revision());
+    let snapshot = follower.snapshot_from(floor).await.expect("opens");
+    assert_eq!(snapshot.multi_get(&keys).await.expect("reads"), found);
+    drop(snapshot);
     let later = floor.including(Revision(u64::MAX));
     assert!(follower.multi_get_from(&keys, later).await.is_err(), "it lacks that revision");
     assert!(follower.multi_get(&keys).await.is_err(), "a new request needs a majority");
     close(&follower).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn writes_work_on_a_slow_line_and_the_status_says_when_they_stop() {
+    let mut machines = Machines::begin_with(3, |options| {
+        let defaults = RaftOptions::new("c", Vec::new(), 3);
+        options.heartbeat = defaults.heartbeat;
+        options.election = defaults.election;
+    })
+    .await;
+    machines.want(&[0, 1, 2], 3);
+    machines.reach(0, &[0, 1, 2]).await;
+    let all_show = async |what, shows: fn(&KvStatus) -> bool| {
+        for store in &machines.stores {
+            until(what, async || shows(&store.status().await.expect("answers"))).await;
+        }
+    };
+
+    // Three samples take longer than the lease lasts.
+    machines.wires.set_round_trip(Duration::from_millis(500));
+    all_show("the line is measured", |status| !status.warnings.is_empty()).await;
+    for (sequence, store) in (1..).zip(&machines.stores) {
+        must(store, sequence, put("/a", b"1")).await;
+        assert!(value(store, "/a").await.is_some());
+        assert!(!store.status().await.expect("answers").refuses_writes);
+    }
+
+    machines.wires.set_round_trip(Duration::from_millis(1200));
+    all_show("the lapse is reported", |status| {
+        let mut troubles = status.members.iter().filter_map(|member| member.trouble.as_ref());
+        status.refuses_writes && troubles.any(|why| why.contains("ms to node"))
+    })
+    .await;
+
+    machines.wires.set_round_trip(Duration::ZERO);
+    all_show("all is well", |status| !status.refuses_writes && status.warnings.is_empty()).await;
+    must(&machines.stores[1], 4, put("/b", b"2")).await;
+    for number in 0..3 {
+        machines.stop(number).await;
+    }
 }
 
 /// Elections never time out here, so the next leader is the replica that was asked to lead.

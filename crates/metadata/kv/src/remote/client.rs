@@ -142,7 +142,7 @@ impl Kv for Client {
     ) -> Result<(Vec<Option<Versioned>>, crate::ReadFloor), KvError> {
         let (now, deadline) = (self.shared.runtime.clock.monotonic(), self.shared.deadline());
         if keys.len() > KEYS_MAX || now < *self.floorless_until.lock() {
-            return Ok((self.multi_get(keys).await?, floor));
+            return Ok((self.multi_get(keys).await?, crate::ReadFloor::default()));
         }
         let mut call = self.shared.call(&Question::GetFrom(floor, keys.to_vec()), deadline);
         let answer = match call.next().await.ok_or_else(|| call.unavailable())?.0 {
@@ -154,7 +154,9 @@ impl Kv for Client {
         };
         match answer {
             Answer::FoundFrom(floor, found) if found.len() == keys.len() => Ok((found, floor)),
-            Answer::Found(found) if found.len() == keys.len() => Ok((found, floor)),
+            Answer::Found(found) if found.len() == keys.len() => {
+                Ok((found, crate::ReadFloor::default()))
+            }
             _ => Err(mismatched()),
         }
     }

@@ -247,6 +247,20 @@ impl Kv for Switch {
         self.store().snapshot().await
     }
 
+    async fn scan_from(
+        &self,
+        range: &KeyRange,
+        limit: usize,
+        way: Direction,
+        floor: crate::ReadFloor,
+    ) -> Result<(Page, crate::ReadFloor), KvError> {
+        self.store().scan_from(range, limit, way, floor).await
+    }
+
+    async fn snapshot_from(&self, floor: crate::ReadFloor) -> Result<Box<dyn Reader>, KvError> {
+        self.store().snapshot_from(floor).await
+    }
+
     async fn snapshot_for(&self, life: Duration) -> Result<Box<dyn Reader>, KvError> {
         self.store().snapshot_for(life).await
     }

@@ -305,7 +305,11 @@ impl Client {
                 found_or_lost(self.answer(read).await, Reply::Found)
             }
             Call::Scan(range, limit, way) => {
-                found_or_lost(self.answer(store.scan(range, *limit, *way)).await, Reply::Page)
+                let read = async {
+                    let (_, floor) = store.multi_get_from(&[], kv::ReadFloor::default()).await?;
+                    Ok(store.scan_from(range, *limit, *way, floor).await?.0)
+                };
+                found_or_lost(self.answer(read).await, Reply::Page)
             }
             Call::Revision => found_or_lost(self.answer(store.revision()).await, Reply::Revision),
             Call::Snapshot(keys) => match self.answer(store.snapshot()).await {
