@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 
-use kv::{KeyRange, Reader, Step};
+use kv::{KeyRange, ReadFloor, Reader, Step};
 use object_records::object::{self, Object, Summary};
 use object_records::{Home, Record as _, Undecodable, bucket};
 use tenancy::Authorized;
@@ -28,6 +28,7 @@ impl Engine {
         proof: Authorized<ListBucket>,
         request: ListRequest,
     ) -> Result<ListPage, Failure> {
+        let floor = proof.read_floor();
         let home = Home::of(proof.into_resource().id);
         let mut walk = Walk::new(&request.prefix, request.delimiter.as_deref(), request.max);
         let range = walk.first(request.after.as_deref()).and_then(|first| {
@@ -46,10 +47,10 @@ impl Engine {
         let objects = match request.has_details {
             true => {
                 let page: Vec<DetailedObject> =
-                    Box::pin(self.visit_page(home, range, &mut walk)).await?;
+                    Box::pin(self.visit_page(home, floor, range, &mut walk)).await?;
                 page.into_iter().map(|it| it.0).collect()
             }
-            false => self.visit_page(home, range, &mut walk).await?,
+            false => self.visit_page(home, floor, range, &mut walk).await?,
         };
         Ok(ListPage { objects, next: walk.next(), prefixes: walk.prefixes })
     }
@@ -59,11 +60,12 @@ impl Engine {
     pub(crate) async fn visit_page<T: Listable>(
         &self,
         home: Home,
+        floor: ReadFloor,
         range: Option<KeyRange>,
         walk: &mut Walk<'_>,
     ) -> Result<Vec<T>, Failure> {
         let (start, range) = (&*walk, range.as_ref());
-        let read = kv::read_snapshot(&*self.inner.kv, |reader| async move {
+        let read = kv::read_snapshot_from(&*self.inner.kv, floor, |reader| async move {
             let mut walk = start.clone();
             read_entries(&*reader, home, range, &mut walk).await.map(|entries| (entries, walk))
         });

@@ -93,8 +93,9 @@ impl Engine {
         proof: Authorized<ListBucketVersions>,
         request: VersionsRequest,
     ) -> Result<VersionPage, Failure> {
+        let floor = proof.read_floor();
         let (home, request) = (Home::of(proof.into_resource().id), &request);
-        kv::read_snapshot(&*self.inner.kv, |reader| async move {
+        kv::read_snapshot_from(&*self.inner.kv, floor, |reader| async move {
             read_page(&*reader, home, request).await
         })
         .await

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use kv::{Attempt, Cursor, Direction, Entry, Key, KeyRange};
+use kv::{Attempt, Cursor, Direction, Entry, Key, KeyRange, RequestReader};
 use tenancy::action::{BatchGetItem, GetItem, Query, Scan};
 use tenancy::{Authorized, TableRef};
 
@@ -154,7 +154,8 @@ impl Engine {
             }
             Ok(vec![range])
         };
-        self.inner.look(&proof.into_resource(), selection, direction, &range, &shown).await
+        let floor = proof.read_floor();
+        self.inner.look(&proof.into_resource(), floor, selection, direction, &range, &shown).await
     }
 
     /// All items, in no order that means anything; or one of so many parts of them, which are about as large: the first is 0. `shown` is that of [`Engine::query`].
@@ -174,8 +175,9 @@ impl Engine {
                 None => vec![way.places.all()],
             })
         };
-        let (place, direction) = (proof.into_resource(), Direction::Forward);
-        self.inner.look(&place, selection, direction, &range, &shown).await
+        let floor = proof.read_floor();
+        let place = proof.into_resource();
+        self.inner.look(&place, floor, selection, Direction::Forward, &range, &shown).await
     }
 }
 
@@ -240,6 +242,7 @@ impl Inner {
     pub(super) async fn look<T: Send>(
         &self,
         place: &TableRef,
+        floor: kv::ReadFloor,
         selection: &Selection,
         direction: Direction,
         ranges: &Ranges<'_>,
@@ -248,9 +251,10 @@ impl Inner {
         let index = selection.index.as_deref();
         let known = self.admitted(place, |known| known.admit_read(index)).await?;
         kv::transact_with(&self.config.runtime, known, |known| async move {
-            let found = self.page(&known, selection, direction, ranges, shown).await;
+            let reader = RequestReader::new(&*self.config.kv, floor.including(known.revision));
+            let found = Self::page(&reader, &known, selection, direction, ranges, shown).await;
             // Only now: it was so all the time.
-            let newest = self.config.kv.get(&known.key).await.map_err(Failure::from)?;
+            let newest = reader.get(&known.key).await.map_err(Failure::from)?;
             if newest.map(|newest| newest.revision) == Some(known.revision) {
                 let found = found?;
                 known.take(Access::Read, || found.taken.clone());
@@ -262,7 +266,7 @@ impl Inner {
     }
 
     async fn page<T: Send>(
-        &self,
+        reader: &RequestReader<'_>,
         known: &CachedTable,
         selection: &Selection,
         direction: Direction,
@@ -281,7 +285,8 @@ impl Inner {
         let mut found = Found::new(known.table.clone());
         while let Some(range) = rest.pop_front() {
             let (bytes, left) =
-                self.look_through(&way, selection, (range, direction), shown, &mut found).await?;
+                Self::look_through(reader, &way, selection, (range, direction), shown, &mut found)
+                    .await?;
             // Each range takes something, even when there is nothing in it, but only once.
             if bytes > 0 || !is_begun {
                 found.taken += taken(bytes);
@@ -301,7 +306,7 @@ impl Inner {
 
     /// Looks through a range until the page is full. Gives what was looked at there, in bytes as the table or the index has it, and what is left.
     async fn look_through<T: Send>(
-        &self,
+        reader: &RequestReader<'_>,
         way: &Way<'_>,
         selection: &Selection,
         (range, direction): (KeyRange, Direction),
@@ -310,13 +315,13 @@ impl Inner {
     ) -> Result<(usize, Option<KeyRange>), ReadError> {
         let limit = selection.limit.unwrap_or(usize::MAX).max(1);
         let mut bytes = 0;
-        let mut cursor = Cursor::live(&*self.config.kv, range.clone()).direction(direction);
+        let mut cursor = Cursor::of_request(reader, range.clone()).direction(direction);
         loop {
             cursor.set_page_entries(limit - found.looked_at);
             let Some(entry) = cursor.next().await.map_err(Failure::from)? else {
                 return Ok((bytes, None));
             };
-            let Some(item) = self.item_at(way, &entry).await? else { continue };
+            let Some(item) = Self::item_at(reader, way, &entry).await? else { continue };
             let size = item_size(&item);
             found.looked_at += 1;
             found.bytes += size;
@@ -337,24 +342,28 @@ impl Inner {
     }
 
     /// What is wanted of the item at an entry. `None` when it went, or moved, since the entry was read.
-    async fn item_at(&self, way: &Way<'_>, entry: &Entry) -> Result<Option<Item>, Failure> {
+    async fn item_at(
+        reader: &RequestReader<'_>,
+        way: &Way<'_>,
+        entry: &Entry,
+    ) -> Result<Option<Item>, Failure> {
         let (item, is_whole) = way.known.open_entry(&entry.key, &entry.value)?;
         if is_whole && !way.is_partial {
             return Ok(Some(item));
         }
-        self.fetch_of(way, &entry.key, &item).await
+        Self::fetch_of(reader, way, &entry.key, &item).await
     }
 
     /// What is wanted of the item that an index has at `entry`, from the table. `None` when it is no longer there.
     async fn fetch_of(
-        &self,
+        reader: &RequestReader<'_>,
         way: &Way<'_>,
         entry: &Key,
         keys: &Item,
     ) -> Result<Option<Item>, Failure> {
         let (known, index) = (way.known, way.index.ok_or(Failure::Damaged)?);
         let at = known.places().of(keys, None).ok_or(Failure::Damaged)?;
-        let Some(found) = self.config.kv.get(&at).await? else { return Ok(None) };
+        let Some(found) = reader.get(&at).await? else { return Ok(None) };
         let item = known.open(&at, &found.value)?;
         let is_there = index.entry_size(&item, &known.table.definition.keys).is_some();
         if !is_there || way.places.of(&item, Some(&at)).as_ref() != Some(entry) {

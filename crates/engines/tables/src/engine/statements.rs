@@ -45,7 +45,8 @@ impl Engine {
         let is_backward = select.order.last().is_some_and(|(_, is_descending)| *is_descending);
         let ranges = |way: &Way<'_>| ranges(way, select, is_backward);
         let direction = if is_backward { Direction::Backward } else { Direction::Forward };
-        self.inner.look(&proof.into_resource(), &selection, direction, &ranges, &shown).await
+        let floor = proof.read_floor();
+        self.inner.look(&proof.into_resource(), floor, &selection, direction, &ranges, &shown).await
     }
 
     /// The one item that a statement asks for: by its key, and nothing else.

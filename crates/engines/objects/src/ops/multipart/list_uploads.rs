@@ -25,10 +25,11 @@ impl Engine {
         proof: Authorized<ListBucketMultipartUploads>,
         request: UploadsRequest,
     ) -> Result<UploadPage, Failure> {
+        let floor = proof.read_floor();
         let home = Home::of(proof.into_resource().id);
         let mut walk = Walk::new(&request.prefix, request.delimiter.as_deref(), request.max);
         let range = begin(home, &request, &walk);
-        let uploads: Vec<UploadInfo> = self.visit_page(home, range, &mut walk).await?;
+        let uploads: Vec<UploadInfo> = self.visit_page(home, floor, range, &mut walk).await?;
         let next = walk.next().map(|last| match uploads.last() {
             Some(upload) if upload.key == last => (last, Some(upload.upload)),
             _ => (last, None),
