@@ -24,6 +24,8 @@ class DiskFile(mfusepy.Operations):
         self.shared = mmap.mmap(os.open(counts, os.O_RDWR), DiskCounts.LAYOUT.size)
         self.model = DiskModel()
         self.pacer = DiskPacer()
+        # The time spent copying the writes that are still in the model's cache. It counts towards their write-back.
+        self.caching_s = 0.0
 
     def getattr(self, path: str, handle: Any = None) -> dict[str, int]:
         status = os.fstat(self.image)
@@ -37,26 +39,32 @@ class DiskFile(mfusepy.Operations):
     def read(self, path: str, length: int, offset: int, handle: Any) -> bytes:
         began = time.monotonic()
         data = os.pread(self.image, length, offset)
-        self.pay(self.model.read(offset, length), began)
+        self.pay(self.model.read(offset, length), time.monotonic() - began)
         return data
 
     def write(self, path: str, data: bytes, offset: int, handle: Any) -> int:
         began = time.monotonic()
         written = os.pwrite(self.image, data, offset)
-        self.pay(self.model.write(offset, written), began)
+        self.caching_s += time.monotonic() - began
+        if cost_s := self.model.write(offset, written):
+            self.pay_write_back(cost_s)
         return written
 
     def fsync(self, path: str, datasync: int, handle: Any) -> int:
         # The image is never synced, so that the real disk adds no time.
-        self.pay(self.model.flush(), time.monotonic())
+        self.pay_write_back(self.model.flush())
         return 0
 
-    def pay(self, cost_s: float, began: float) -> None:
+    def pay_write_back(self, cost_s: float) -> None:
+        self.pay(cost_s, self.caching_s)
+        self.caching_s = 0
+
+    def pay(self, cost_s: float, spent_s: float) -> None:
         DiskCounts.LAYOUT.pack_into(self.shared, 0, *self.model.counts.fields())
-        worked_until = time.monotonic()
-        if pause_s := self.pacer.pause_after(cost_s, worked_until - began):
+        if pause_s := self.pacer.pause_after(cost_s, spent_s):
+            began = time.monotonic()
             time.sleep(pause_s)
-            self.pacer.credit(time.monotonic() - worked_until)
+            self.pacer.credit(time.monotonic() - began)
 
 
 if __name__ == "__main__":

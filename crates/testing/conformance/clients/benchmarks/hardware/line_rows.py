@@ -1,6 +1,7 @@
 """The rows of three machines with a line between them."""
 
 import concurrent.futures
+import itertools
 import random
 import signal
 import statistics
@@ -72,9 +73,10 @@ def round_trips(trial: Trial) -> Rounds:
     tables.create_table(TableName="items", BillingMode="PAY_PER_REQUEST", **schema)
     tables.put_item(TableName="items", Item={"k": {"S": "one"}})
     query = {"KeyConditionExpression": "k = :k", "ExpressionAttributeValues": {":k": {"S": "one"}}}
+    keys = itertools.count()
     requests: dict[str, Callable[[], object]] = {
-        "PUT of 4 KiB": lambda: follower.ask("PUT", f"/{BUCKET}/small", body=bytes(4096)),
-        "HEAD": lambda: follower.ask("HEAD", f"/{BUCKET}/small"),
+        "PUT of 4 KiB under a new key": lambda: follower.ask("PUT", f"/{BUCKET}/{next(keys)}", body=bytes(4096)),
+        "HEAD": lambda: follower.ask("HEAD", f"/{BUCKET}/0"),
         "ListObjects": lambda: follower.ask("GET", f"/{BUCKET}", query=[("list-type", "2")]),
         "Query": lambda: tables.query(TableName="items", ConsistentRead=True, **query),
     }
