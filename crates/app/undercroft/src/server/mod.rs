@@ -85,6 +85,7 @@ async fn run_machine(
     // The recorder comes first: a listener's pipeline keeps handles of its metrics.
     let metrics = config.metrics.take().map_or_else(|| MetricsHandle::install(VERSION), Ok)?;
     process::report_memory(&config.memory);
+    process::fit_allocator(&config.memory);
     let auditing = Auditing::start(&config.audit, &disk, &runtime)?;
     let tls = Arc::new(files::TlsFiles(files.clone()));
     let early = EarlyListeners::bind(&config, disk.clone(), tls, &runtime, auditing.sink()).await?;
