@@ -1,3 +1,5 @@
+//! The pipeline against a follower that the test answers for, on a simulated clock.
+
 use std::sync::Arc;
 
 use bytes::Bytes;
