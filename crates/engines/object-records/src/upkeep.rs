@@ -56,6 +56,9 @@ pub struct SweepPass {
     pub blobs: u64,
     /// Drives that it skipped because they were offline.
     pub skipped: Vec<DriveId>,
+    /// Set when it reads the header of each shard, and not only the names of files.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reads_headers: bool,
     /// When it ended.
     pub ended_at_ms: Option<UnixMillis>,
 }

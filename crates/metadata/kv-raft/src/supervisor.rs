@@ -6,6 +6,7 @@
 //! This requires that a majority of *all* voters agrees and has passed that entry. A smaller group could not continue
 //! without the replica, and an entry that stops every replica is evidence against the entry, not against a disk.
 
+mod cramped;
 mod places;
 mod roll_call;
 
@@ -129,6 +130,7 @@ pub(super) struct Supervisor {
     members: BTreeMap<ReplicaId, Duration>,
     /// Since when a voter on a faster drive has been fit to replace the leader in this process.
     outpaced_since: Option<Duration>,
+    cramped: cramped::CrampedDrives,
 }
 
 impl Supervisor {
@@ -152,6 +154,7 @@ impl Supervisor {
             ordered: BTreeSet::new(),
             members: BTreeMap::new(),
             outpaced_since: None,
+            cramped: cramped::CrampedDrives::default(),
             shared,
         }
     }
@@ -499,12 +502,26 @@ impl Supervisor {
     fn timed_picture(&mut self, now: Duration) -> Option<Picture> {
         let since = self.outpaced_since.take().unwrap_or(now);
         let mut picture = self.picture(now)?;
+        self.note_cramped(now);
+        self.cramped.demote(&mut picture.sites, now);
         if picture.has_faster_successor() {
             picture.is_handover_due = now >= since + HANDOVER_AFTER;
             // After an attempt the wait begins again.
             self.outpaced_since = Some(since).filter(|_| !picture.is_handover_due);
         }
         Some(picture)
+    }
+
+    /// Twice the reserve lets a replica leave before writes are refused.
+    fn note_cramped(&mut self, now: Duration) {
+        let least = self.shared.setup.options.reserve_bytes.saturating_mul(2);
+        let here = self.shared.open_replicas().into_iter().map(|one| (one.id, one.room()));
+        let elsewhere = self.shared.running_elsewhere().into_iter().map(|one| (one.id, one.room));
+        for (id, room) in here.chain(elsewhere) {
+            if room.is_some_and(|room| room < least) {
+                self.cramped.note(id.drive, now);
+            }
+        }
     }
 
     /// What there is, if the leader is in this process.

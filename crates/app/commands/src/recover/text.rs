@@ -66,6 +66,11 @@ pub(super) fn before_finishing(status: &RecoveryStatus, later: LaterVersions) ->
                 .to_owned(),
         );
     }
+    lines.push(
+        "Unfinished multipart uploads that lack a part on these drives are aborted. A drive that turns up later does not \
+         bring them back."
+            .to_owned(),
+    );
     if !status.targets.is_empty() {
         lines.push("It sends data to these targets:".to_owned());
         lines.extend(status.targets.iter().map(|target| format!("  {target}")));

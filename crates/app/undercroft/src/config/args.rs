@@ -371,7 +371,6 @@ impl KeepFree {
     }
 }
 
-/// Parses the flags of one command.
 /// Gives a fraction, 0.01 to 1. The sign is required, because a bare 1 could mean either end of the range.
 fn background_share(text: &str) -> Result<f64, String> {
     let percent = text.strip_suffix('%').and_then(|number| number.parse::<u8>().ok());
@@ -385,6 +384,7 @@ fn idle_time(text: &str) -> Result<Duration, String> {
     idle.ok_or_else(|| "give a time from 1s to 1h".to_owned())
 }
 
+/// Parses the flags of one command.
 #[cfg(test)]
 pub(super) fn parse<'a, A: Args>(
     flags: impl IntoIterator<Item = &'a str>,

@@ -28,6 +28,10 @@ impl CommitSpeed {
     pub(super) fn of(metadata: &MetadataReport, layout: &Layout) -> Option<Self> {
         let fast = fast_drives(layout).filter(|_| metadata.available)?;
         let voters = || metadata.members.iter().filter(|member| member.is_voter);
+        // During a change of members, the report does not mark all voters yet.
+        if voters().count() < metadata.replicas as usize {
+            return None;
+        }
         let leader = voters().find(|member| member.state == ReplicaState::Leader)?;
         let fast_replicas = voters().filter(|it| it.is_up && fast.contains(&it.drive)).count();
         let majority = voters().count() / 2 + 1;

@@ -78,8 +78,16 @@ impl Operation for DedicateDrive {
             published.map_err(DrivesError::from)?;
         }
         let after = control.engine.standard_geometry();
-        let note = (after != before)
-            .then(|| format!("New objects get the geometry {after} instead of {before}."));
+        let note = (after != before).then(|| {
+            let mut note = format!("New objects get the geometry {after} instead of {before}.");
+            if after.total() < before.total() {
+                note.push_str(" Existing objects with more shards than drives are re-encoded.");
+            }
+            if after.parity() < before.parity() {
+                note.push_str(" They then survive the loss of fewer drives.");
+            }
+            note
+        });
         Ok(ChangedDrive { id, wanted: Some(drives::find(control, id)?.state), note })
     }
 }

@@ -213,13 +213,15 @@ impl LargeFile {
     /// left to give back.
     fn preallocate(&self, output: &mut Output) {
         let drive = &self.files.drive;
-        let is_alone = self.files.writers.load(Ordering::Relaxed) == 1;
-        if is_alone || drive.rotates == Some(false) {
+        let writers = self.files.writers.load(Ordering::Relaxed) as u64;
+        if writers == 1 || drive.rotates == Some(false) {
             return;
         }
         let rest = file_bytes(self.header.stored_len()) - output.written;
         let len = output.written.clamp(EXTENT_MIN_BYTES, EXTENT_MAX_BYTES).min(rest);
-        if len > drive.room_bytes().saturating_sub(rest) / EXTENT_ROOM_PART {
+        // The room counts reserved and preallocated bytes both, so all writers together leave most of it.
+        let part = EXTENT_ROOM_PART.max(4 * writers);
+        if len > drive.room_bytes().saturating_sub(rest) / part {
             return;
         }
         // A failure costs only speed. If the disk is full or broken, the write reports it.

@@ -30,7 +30,7 @@ use crate::repair::marks::InRepair;
 const GROUP_BYTES: u64 = 32 << 20;
 /// Small blobs that are read at a time: a client's read may queue behind them.
 const READS_AT_ONCE: usize = 64;
-/// No large blob joins a group after this time. That bounds the work that a crash loses, and the delay of a pause.
+/// No large blob joins a group after this time. The group commits when its slowest blob is done.
 const LARGE_GROUP_TIME: Duration = Duration::from_secs(3);
 /// Large blobs together hold one such part of the budget. They keep it while they rest, and clients need room to read ahead.
 const LARGE_BUDGET_PARTS: usize = 4;
@@ -67,6 +67,8 @@ impl Engine {
             while let Some(&(place, job)) = waiting.peek()
                 && running.len() < self.inner.throttle.lanes()
                 && (place == 0 || clock.monotonic() < last_start)
+                // A blob without redundancy must not wait for the commit of a throttled one.
+                && jobs.first().is_some_and(|first| first.urgency == job.urgency)
             {
                 let bytes = job.memory_bytes(&self.inner.blobs);
                 // Running jobs stand still while this loop waits, so only a job that is alone may wait for memory.

@@ -176,7 +176,8 @@ impl Sweep {
         }
         // A resumed round has not seen all records, so it ends no refill.
         let (from, blobs) = (pass.position(), pass.blobs);
-        let resumed = Round { from, blobs, began: now, ..Round::default() };
+        let evidence = if pass.reads_headers { CopyEvidence::Headers } else { CopyEvidence::Names };
+        let resumed = Round { from, blobs, evidence, began: now, ..Round::default() };
         self.round = pass.ended_at_ms.is_none().then_some(resumed);
         if let Some(ended) = pass.ended_at_ms {
             // A wrong clock advances the next round, or delays it by one interval at most.
@@ -237,9 +238,10 @@ impl Sweep {
         requests.after_start.store(false, Ordering::Release);
         let answers = Revision(requests.recorded.load(Ordering::Acquire));
         let epoch = self.engine.topology().layout.epoch;
-        self.pass = Some(SweepPass { v: 1, answers, epoch, ..SweepPass::default() });
-        (self.is_asked, self.next_save) = (false, began);
         let evidence = std::mem::take(&mut self.next_evidence);
+        let reads_headers = matches!(evidence, CopyEvidence::Headers);
+        self.pass = Some(SweepPass { v: 1, answers, epoch, reads_headers, ..SweepPass::default() });
+        (self.is_asked, self.next_save) = (false, began);
         Round { evidence, began, refills: upkeep.refills.begin(began), ..Round::default() }
     }
 
