@@ -123,8 +123,7 @@ impl BlobStore {
     fn rebuild_window(&self, shape: BlobShape, count: usize) -> u64 {
         let held_per_stripe = 2 * (shape.geometry.data() + count) * FRAME_BYTES;
         let affordable = self.budget().total_bytes() / BUDGET_PARTS / held_per_stripe;
-        let least = (WINDOW_MIN_BYTES / shape.stripe_bytes()).max(1);
-        (affordable as u64).min(WINDOW_MAX_STRIPES).max(least)
+        (affordable as u64).min(WINDOW_MAX_STRIPES).max(least_window(shape))
     }
 
     /// Begins to make shards of `blob` again, each with the drive it goes to; `blob.copies` are those that may be
@@ -162,6 +161,11 @@ impl BlobStore {
         };
         let shards = join_all(new.collect::<Vec<_>>().into_iter().map(create)).await;
         let fetcher = Fetcher::new(store.clone(), blob, on_damage, None);
+        // A distant line may be narrow too, and a window that misses its deadline would fail at every attempt.
+        let window = match fetcher.is_behind_slow_line() {
+            true => least_window(shape),
+            false => self.rebuild_window(shape, wanted.len()),
+        };
         Rebuild {
             store,
             fetcher,
@@ -169,12 +173,16 @@ impl BlobStore {
             codec,
             shards,
             originals: None,
-            window: self.rebuild_window(shape, wanted.len()),
+            window,
             next: 0,
             ready: None,
             _held: held,
         }
     }
+}
+
+fn least_window(shape: BlobShape) -> u64 {
+    (WINDOW_MIN_BYTES / shape.stripe_bytes()).max(1)
 }
 
 impl Rebuild {

@@ -167,6 +167,10 @@ impl<D: Dial> Connections<D> {
         }
         // Only this connection says whether the node answers: it is in constant use, so its last failure is recent.
         let short = self.short.get().await?;
+        // The last handshake has timed out, so this one probably will too.
+        if attempt.doubtful && attempt.result.peek().is_none() {
+            return Ok(short);
+        }
         Ok(attempt.result.await.unwrap_or(short))
     }
 }
@@ -298,7 +302,9 @@ mod tests {
         });
         assert!(Arc::ptr_eq(&short, &bulk.expect("the connection for short calls")));
         node.hangs.store(false, Ordering::Relaxed);
-        assert!(!Arc::ptr_eq(&short, &connections.bulk().await.expect("no stale failure")));
+        while Arc::ptr_eq(&short, &connections.bulk().await.expect("no stale failure")) {
+            tokio::task::yield_now().await;
+        }
     }
 
     #[tokio::test]

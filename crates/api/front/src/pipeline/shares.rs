@@ -85,7 +85,10 @@ impl FairShares {
         let active = recent.tenants.len() as u64;
         let work = recent.tenants.get_mut(&claimant)?;
         if work.units * active <= recent.total {
-            recent.modest_write = Some(ModestWrite { claimant, at: now });
+            // The gate has not decided yet, and a request without a key must not slow a tenant down.
+            if claimant != Claimant::Anonymous {
+                recent.modest_write = Some(ModestWrite { claimant, at: now });
+            }
             return None;
         }
         let other = recent.modest_write?;
