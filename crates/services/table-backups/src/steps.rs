@@ -198,19 +198,42 @@ impl TableBackups {
         if let TransferStage::Copy(cut) = &old.stage
             && !matches!(new.stage, TransferStage::Copy(_))
         {
+            let Some(table) = ended_table else {
+                return Ok(self.tables.end_cut(&new.table, cut.id, has_succeeded, batch).await?);
+            };
             // Only a failure ends a restore during its copy. The table goes first: after a crash between the two
             // commits, the restore fails for lack of it.
-            if let Some(table) = ended_table
-                && !self.tables.end_loading(table, false, guard_of(&batch)).await?
-            {
+            if !self.tables.end_loading(table, false, guard_of(&batch)).await? {
                 return Ok(false);
             }
-            return Ok(self.tables.end_cut(&new.table, cut.id, has_succeeded, batch).await?);
+            return Box::pin(self.save_failed_copy(new, cut.id, read)).await;
         }
         match ended_table {
             Some(table) => Ok(self.tables.end_loading(table, has_succeeded, batch).await?),
             None => Ok(self.commit(batch).await?),
         }
+    }
+
+    /// Stores a failed restore whose new table is gone, unless the transfer has changed since `read`.
+    ///
+    /// Other transfers change the source's record too. Such a conflict must not repeat the step, which would name the
+    /// missing table as the cause.
+    async fn save_failed_copy(
+        &self,
+        failed: &Transfer,
+        cut: u64,
+        read: Revision,
+    ) -> Result<bool, BackupError> {
+        kv::transact(&self.runtime, || async {
+            let batch = failed.batch(Some(read))?;
+            if self.tables.end_cut(&failed.table, cut, false, batch).await? {
+                return Ok(Some(true));
+            }
+            let current = self.read(failed.table.owner, &failed.id).await?;
+            let has_changed = current.is_none_or(|(_, revision)| revision != read);
+            Ok(has_changed.then_some(false))
+        })
+        .await
     }
 
     /// Deletes the backups that have expired, and forgets old transfers of other kinds.

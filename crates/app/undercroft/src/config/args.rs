@@ -253,9 +253,9 @@ pub(crate) struct ServerArgs {
         value_parser = long_time
     )]
     pub(crate) repair_after: Duration,
-    /// Part of the time that repair and other background work keep under full client load, 1% to 100%.
+    /// Least share of the time for background work, 1% to 100%.
     ///
-    /// They also get the time that clients leave idle. Raise it to finish a repair sooner, or lower it to favour clients.
+    /// It also gets the time that clients leave idle. Raise it to finish a repair sooner, or lower it to favour clients.
     #[arg(
         long,
         value_name = "PERCENT",
