@@ -1,7 +1,7 @@
 //! What no client should do: the server stays up, bounded in memory, and shows nothing that it did not wholly
 //! receive. Each group has a server of its own, as the peak of its memory is looked at.
 
-use conformance::{Client, Scratch, Server};
+use conformance::{Client, Launch, Scratch, Server};
 
 /// Runs one class of `clients/suites/requests/hostile.py`.
 fn group(name: &str, start: fn(&Scratch) -> Server) {
@@ -37,5 +37,8 @@ fn requests_that_are_none() {
 #[test]
 fn too_many_and_too_slow() {
     soak::needs!(Python);
-    group("Crowds", Server::start);
+    // The share of bodies follows the budget. This one gives them 192 MiB on every machine.
+    group("Crowds", |scratch| {
+        Launch::dev(scratch).arg("--memory=1342MB").start().expect("the server starts")
+    });
 }
