@@ -13,9 +13,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from harness.feeds import wait_for
 from suites.members.build import Member, Request, other_values, pattern, sample
 from suites.members.probe import Probe
-from suites.members.wire import model
+from suites.members.wire import call, model
 
 HERE = Path(__file__).resolve().parent
 # The number of served operations. It shows one that falls to 501, and a new one that is taken for another.
@@ -125,6 +126,11 @@ def judge(probe: Probe, parent: Member, verdicts: list[Verdict], counts: Counter
             yield f"{member} {complaint:.400}"
 
 
+def await_transfers(listing: str) -> None:
+    """A transfer that ends between two requests would change their answers by chance."""
+    wait_for(lambda: "IN_PROGRESS" not in str(call("dynamodb", listing)), "the end of the transfers")
+
+
 def walk(service: str) -> Iterator[str]:
     verdicts = read_verdicts(service)
     counts: Counter[str] = Counter()
@@ -132,6 +138,8 @@ def walk(service: str) -> Iterator[str]:
         operation = model(service).operation_model(name)
         if name in FORMER_NAMES:
             continue
+        if name in ("ListImports", "ListExports"):
+            await_transfers(name)
         probe = Probe(operation)
         whole = Member(operation, operation.input_shape)
         if probe.ask(sample(whole) if whole.shape else {}).status == 501:
