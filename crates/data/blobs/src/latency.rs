@@ -149,7 +149,8 @@ mod tests {
 
     #[test]
     fn a_late_drive_is_asked_again_by_one_at_a_time() {
-        let (latency, drive) = (Latency::default(), DriveId::new(1));
+        let latency = Latency::default();
+        let drive = DriveId::new(1);
         let at = Duration::from_secs;
         assert!(!latency.is_late(drive, at(0)));
         latency.overtaken(drive, at(10));

@@ -101,7 +101,8 @@ impl Connection {
         request: AppendRequest,
         committed: Option<LogId>,
     ) -> Result<AppendAnswer, Failed> {
-        let (vote, prev) = (request.vote, request.prev_log_id);
+        let vote = request.vote;
+        let prev = request.prev_log_id;
         let committed = committed.map(|commit| commit.index);
         let last = request.entries.last().map(|entry| entry.log_id).or(prev);
         let announced = request.leader_commit.map_or(0, |commit| commit.index);

@@ -39,8 +39,8 @@ pub(super) fn status(shared: &Shared) -> KvStatus {
     let Some(membership) = shared.membership() else { return status };
     let voters: BTreeSet<ReplicaId> = membership.voter_ids().collect();
     status.replicas = u32::try_from(voters.len()).unwrap_or(u32::MAX);
-    // While the membership changes, a majority of the former voters is needed as well: whoever is new among them bears
-    // no loss yet. The same until the change is carried out.
+    // During a change of membership, a commit also needs a majority of the former voters. So a new voter adds no fault
+    // tolerance until the change is applied.
     let applied = shared.any().and_then(|replica| replica.applied());
     let is_done = membership.log_id().as_ref().map(|id| id.index) <= applied;
     let configs = membership.membership().get_joint_config();

@@ -169,7 +169,8 @@ fn add_scanned(
     scan: &Scan,
 ) -> Arc<Segment> {
     let entries: BTreeMap<_, _> = scan.entries();
-    let (live, spans) = (entries.len() as u64, ranges(entries.keys()));
+    let live = entries.len() as u64;
+    let spans = ranges(entries.keys());
     drive.count_many(live, entries.values().map(record_bytes).sum());
     let segment = Arc::new(Segment::unsealed(number, salt, entries));
     segments.add_closed(segment.clone(), &spans);

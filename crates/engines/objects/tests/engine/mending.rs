@@ -57,7 +57,8 @@ impl kv::interpose::Interposer for SlowStore {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sweep_over_a_slow_store_finds_and_files_many_blobs_with_each_read() {
     const BLOBS: u64 = 240;
-    let (world, clock) = (with_losses(BLOBS, SMALL_BYTES, 1).await, Arc::new(SimClock::default()));
+    let world = with_losses(BLOBS, SMALL_BYTES, 1).await;
+    let clock = Arc::new(SimClock::default());
     let slow = Arc::new(SlowStore { clock: clock.clone(), reads: AtomicU64::new(0) });
     let kv = kv::interpose::Interposed::new(world.kv.clone(), slow.clone());
     let engine = world.engine_with(|config| (config.kv, config.runtime.clock) = (kv, clock)).await;
@@ -174,7 +175,8 @@ impl net::interpose::Interposer for SlowReads {
 #[tokio::test(flavor = "multi_thread")]
 async fn under_load_only_a_repair_with_redundancy_left_must_rest() {
     for (lost, rests) in [(1, true), (2, false)] {
-        let (world, clock) = (damaged(1, SMALL_BYTES, lost).await, Arc::new(SimClock::default()));
+        let world = damaged(1, SMALL_BYTES, lost).await;
+        let clock = Arc::new(SimClock::default());
         let throttle = Arc::new(Throttle::new(clock.clone(), 0.2));
         let slow = Arc::new(SlowReads(clock.clone()));
         let engine = world.engine_with(|config| {
