@@ -1,5 +1,6 @@
 //! Decides a request that an operator describes, with the policies that a real one would meet.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use types::{AccessKeyId, AccountId, BucketName, QueueName, TableName};
@@ -9,7 +10,8 @@ use super::grants::GrantsReader;
 use super::{Caller, Gate, Refusal, Requester, Resource};
 use crate::identity::{self, Entity as _, Role};
 use crate::policy::{
-    AssumedKeys, ConditionKeys, Decision, EntityId, ObjectState, Reason, RequestContext,
+    AssumedKeys, ConditionKey, ConditionKeys, Decision, EntityId, KeyValues, ObjectState, Reason,
+    RequestContext,
 };
 use crate::{
     BucketRef, CredentialKind, IamResource, Principal, QueueAddress, TableAddress, TableRef, action,
@@ -74,6 +76,22 @@ pub struct Explanation {
     pub unsupplied_keys: Vec<(String, String)>,
 }
 
+/// The keys that the question names, and else those of a queue's tags, which a real request has too.
+struct ExplainedKeys<'a> {
+    given: &'a dyn ConditionKeys,
+    tags: Option<&'a KeyValues>,
+}
+
+impl ConditionKeys for ExplainedKeys<'_> {
+    fn values(&self, key: &ConditionKey) -> Vec<Cow<'_, str>> {
+        let given = self.given.values(key);
+        match self.tags {
+            Some(tags) if given.is_empty() => tags.values(key),
+            _ => given,
+        }
+    }
+}
+
 impl Gate {
     /// Decides `action` on `arn` for `caller`. It makes no proof and no entry in the audit log.
     ///
@@ -94,9 +112,7 @@ impl Gate {
             | ExplainedCaller::User(account, _)
             | ExplainedCaller::Role(account, _) => Some(stand_in(*account)?),
         };
-        let keys = &AssumedKeys(keys);
-        let requester = Requester { keys, ..Requester::new(principal.as_ref(), context) };
-        let mut case = self.case_of_arn(requester.caller, action, arn).await?;
+        let mut case = self.case_of_arn(principal.as_ref().into(), action, arn).await?;
         let snapshot = self.kv.snapshot().await?;
         let reader = |account| GrantsReader::new(&*snapshot, &self.cache, account);
         match caller {
@@ -108,6 +124,9 @@ impl Gate {
                 case.grants = reader(*account).role(id, "explain").await?.map(Arc::new);
             }
         }
+        let tags = case.rules.as_ref().map(|rules| &rules.tag_keys);
+        let keys = &AssumedKeys(&ExplainedKeys { given: keys, tags });
+        let requester = Requester { keys, ..Requester::new(principal.as_ref(), context) };
         let known = action::find(action);
         let reads_object = known.is_some_and(|known| known.reads_object);
         let object = if reads_object { ObjectState::Unread } else { ObjectState::Irrelevant };

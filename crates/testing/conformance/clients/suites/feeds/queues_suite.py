@@ -261,6 +261,8 @@ class Permissions(QueueCase):
         user = self.user(of_team, {"Effect": "Allow", "Action": "sqs:CreateQueue", "Resource": "*"})
         SQS.tag_queue(QueueUrl=self.url, Tags={"team": "a", "empty": ""})
         self.send(sender=user)
+        explained = SITE.ask("policy", "explain", "--as", self.name, "--action", "sqs:SendMessage", "--resource", self.arn)
+        self.assertEqual(explained["decision"], "allow")
         SQS.untag_queue(QueueUrl=self.url, TagKeys=["team", "absent"])
         with self.denied():
             self.send(sender=user)
