@@ -174,6 +174,7 @@ tests:
     input_series:
       - {series: 'undercroft_event_targets_failing{job="undercroft",instance="a"}', values: 1x10 0x10 1x30}
       - {series: 'undercroft_event_gaps{job="undercroft",instance="a"}', values: 0x30 1x20}
+      - {series: 'undercroft_queues_nearly_full{job="undercroft",instance="a"}', values: 1x10 0x10 1x30}
       - {series: 'undercroft_replication_links_failing{job="undercroft",instance="a"}', values: 1x10 0x10 1x30}
       - {series: 'undercroft_replication_lag_seconds{job="undercroft",instance="a"}', values: 0+60x50}
       - {series: 'undercroft_replication_failed_versions{job="undercroft",instance="a"}', values: 0x20 3x30}
@@ -184,6 +185,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="UndercroftEventsFailing"}', value: 1}
           - {labels: '{alertname="UndercroftEventsLost"}', value: 1}
+          - {labels: '{alertname="UndercroftQueueNearlyFull"}', value: 1}
           - {labels: '{alertname="UndercroftReplicationFailing"}', value: 1}
           - {labels: '{alertname="UndercroftReplicationLate"}', value: 1}
           - {labels: '{alertname="UndercroftVersionsNotReplicated"}', value: 1}

@@ -192,6 +192,13 @@ groups:
         annotations:
           summary: "A target of {{ $labels.job }} has lost events in the last day."
           description: Run undercroft event list, and let the target's application list the bucket.
+      - alert: UndercroftQueueNearlyFull
+        expr: max by (namespace, job) (undercroft_queues_nearly_full) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A queue of {{ $labels.job }} refuses messages, or soon will."
+          description: Run undercroft status for the queue and its tenant. Start its readers, or purge it.
       - alert: UndercroftReplicationFailing
         expr: max by (namespace, job) (undercroft_replication_links_failing) > 0
         for: 15m

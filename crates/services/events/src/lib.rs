@@ -23,8 +23,8 @@ pub use leftovers::{has_queues_of_clients, leftover_events, leftover_queues};
 pub use nats::NatsOptions;
 pub use queues::{
     BATCH_MAX_BYTES, BATCH_MAX_MESSAGES, DeadLetterSources, EventQueue, MessageAttribute,
-    MessageClaim, MessageContent, MessageReceipt, NewMessage, QueueFault, QueueHolding,
-    QueueLength, QueuePermission, QueueSettings, QueueSweeper, QueuedMessage, ReceiveOptions,
+    MessageClaim, MessageContent, MessageReceipt, NewMessage, QueueFault, QueueFill, QueueHolding,
+    QueueLength, QueueLimit, QueuePermission, QueueSettings, QueueSweeper, QueuedMessage, ReceiveOptions,
     RedrivePolicy, check_queues, queue_holdings,
 };
 pub use targets::{NewTarget, PushKind, PushTarget};

@@ -259,6 +259,16 @@ fn metadata_in_etcd_survives_kills_and_restarts_of_either_side() {
 }
 
 #[test]
+fn a_queue_without_a_reader_cannot_fill_etcd() {
+    soak::needs!(Python, Program("etcd"));
+    let outside = Outside::etcd();
+    let scratch = Scratch::new();
+    let server = started(&outside.launch(&scratch).arg("--nodes=1"));
+    script("feeds/queues_kept.py", &server, &scratch, &["FullInEtcd"]);
+    server.stop();
+}
+
+#[test]
 fn tables_for_people_follow_what_s3_lists() {
     soak::needs!(Python, Postgres);
     let (scratch, outside) = (Scratch::new(), Outside::postgres());

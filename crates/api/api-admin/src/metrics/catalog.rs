@@ -129,6 +129,7 @@ const CATALOG: &[(&str, &[MetricRow])] = &[
         ("undercroft_event_lag_seconds", Gauge, "", "Age of the oldest change that waits for a target"),
         ("undercroft_event_targets_failing", Gauge, "", "Buckets whose events do not reach an operator's target"),
         ("undercroft_event_gaps", Gauge, "", "Pairs of bucket and target that lost events in the last day"),
+        ("undercroft_queues_nearly_full", Gauge, "", "Queues, and tenants with all their queues, at 90 % of a limit or more"),
         ("undercroft_replication_attempts_total", Counter, "result", "Attempts to send a change: sent, retried, refused"),
         ("undercroft_replication_sent_bytes_total", Counter, "", "Bytes of objects that targets have taken"),
         ("undercroft_replication_pending_changes", Gauge, "", "Changes that wait, summed over links"),

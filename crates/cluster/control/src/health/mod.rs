@@ -10,6 +10,7 @@ mod gather;
 mod keyring;
 mod lifecycle;
 mod machine_files;
+mod queues;
 mod redundancy;
 pub mod repair_waits;
 mod reply;
@@ -31,6 +32,7 @@ pub use gather::ServerHealth;
 pub use keyring::KeyringReport;
 pub use lifecycle::LifecycleCheck;
 pub use net::DriveState;
+pub use queues::QueueCheck;
 pub use redundancy::{Exposure, RedundancyReport};
 pub use reply::{
     CacheHealth, DriveHealth, Health, HealthSummary, MetadataHealth, MetadataShard, NodeHealth,

@@ -4,6 +4,7 @@
 //! Format 3 has queues of unencrypted events. Everything else here needs format 4.
 
 mod check;
+mod fill;
 mod keys;
 mod manage;
 mod policy;
@@ -14,6 +15,7 @@ mod room;
 mod sealing;
 mod search;
 mod send;
+mod sightings;
 mod sweeper;
 #[cfg(test)]
 mod tests;
@@ -26,6 +28,7 @@ use tenancy::metering::GrowthLimit;
 use types::units::ByteSize;
 
 pub use self::check::{QueueFault, check_queues};
+pub use self::fill::{QueueFill, QueueLimit};
 pub use self::policy::QueuePermission;
 pub use self::receipts::MessageReceipt;
 pub use self::receive::{QueueLength, QueuedMessage, ReceiveOptions};

@@ -125,6 +125,16 @@ impl Events {
         self.queue_limit().0.saturating_mul(FULL_QUEUES_MAX)
     }
 
+    /// A tenant's limit at present, which depends on the kind of the store and on its room.
+    pub(super) async fn read_tenant_limit_bytes(&self) -> u64 {
+        let Ok(status) = self.feeds.kv.status().await else { return self.tenant_limit_bytes() };
+        self.queue_state.is_in_etcd.store(status.engine == "etcd", Ordering::Relaxed);
+        match status.is_short_of_room() {
+            true => self.tenant_limit_bytes().min(SHORT_LIMIT_BYTES),
+            false => self.tenant_limit_bytes(),
+        }
+    }
+
     /// Counts the messages of clients against their tenants' quotas. Only the first call has an effect.
     pub fn set_growth_limit(&self, limit: Arc<dyn GrowthLimit>) {
         self.queue_state.quota.get_or_init(|| limit);
@@ -155,14 +165,7 @@ impl Events {
         let kv = &*self.feeds.kv;
         let clock = &*self.feeds.runtime.clock;
         let read = async {
-            let status = kv.status().await.ok();
-            if let Some(status) = &status {
-                self.queue_state.is_in_etcd.store(status.engine == "etcd", Ordering::Relaxed);
-            }
-            let mut limit_bytes = self.tenant_limit_bytes();
-            if status.is_some_and(|status| status.is_short_of_room()) {
-                limit_bytes = limit_bytes.min(SHORT_LIMIT_BYTES);
-            }
+            let limit_bytes = self.read_tenant_limit_bytes().await;
             let held = queue_holdings(kv, Some(tenant)).await.ok()?;
             let used_bytes: u64 = held.iter().map(|it| room_bytes(it.messages, it.bytes)).sum();
             let free_bytes = limit_bytes.saturating_sub(used_bytes);

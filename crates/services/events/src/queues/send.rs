@@ -14,9 +14,9 @@ use crate::handle::Events;
 use crate::message;
 
 /// A client cannot fill a queue beyond this number.
-const MESSAGES_MAX: i64 = 1_000_000;
+pub(super) const MESSAGES_MAX: i64 = 1_000_000;
 /// Further events wait in their buckets' feeds, where they take less room.
-const EVENTS_MAX: i64 = 100_000;
+pub(super) const EVENTS_MAX: i64 = 100_000;
 
 /// A message of a client.
 #[derive(Clone, Debug)]

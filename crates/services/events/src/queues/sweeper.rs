@@ -1,24 +1,25 @@
 //! The worker `queues`: deletes expired messages, and those of purged and deleted queues.
 //!
-//! A wall clock alone expires nothing, because it may be wrong here or on the machine that took the message. The sweeper
-//! must also have seen the message for its whole retention, or for an hour, on its own monotonic clock.
+//! [`Sightings`] decides which messages are old enough. After a restore none expires until the operator has reconciled:
+//! their readers had no chance to take them, and their retention may have been raised since the backup.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 use std::time::Duration;
 
 use kv::control::DROPPED_QUEUE;
 use kv::{Batch, Cursor, Direction, Guard, KvError, Write};
+use object_records::Record as _;
+use object_records::hold::{self, Orphans, Switch};
 use runtime::{Gauge, Progress, Worker};
-use types::{Revision, limits};
+use types::limits;
 
 use super::keys::{DueEntry, FoundMessage, MessageNumber, QueueEdit, QueueReads};
 use super::record::EventQueue;
+use super::sightings::{ExpiryBound, Sightings};
 use crate::error::EventError;
 use crate::handle::Events;
 
 const INTERVAL: Duration = Duration::from_secs(30);
-/// A longer time would let frequent restarts stop the expiry.
-const SEEN_MAX: Duration = Duration::from_secs(3600);
 /// No visibility timeout or delay ends this far ahead, so a wrong clock has made such a time.
 const IMPOSSIBLE_FUTURE_MS: u64 = 13 * 3_600_000;
 /// Leaves room for the longest message, which takes six operations, and for the six of the whole batch.
@@ -32,32 +33,21 @@ const RECORDS_PER_BATCH: usize = 1024;
 pub struct QueueSweeper {
     events: Events,
     deleted: u64,
-    /// By the queue's generation.
-    sightings: HashMap<u64, Sightings>,
+    /// By the queue's generation. `None` until the queues were listed once.
+    sightings: Option<HashMap<u64, Sightings>>,
 }
 
-/// The revisions of a queue's counter, oldest first, each with the monotonic time at which it was first read.
-#[derive(Default)]
-struct Sightings(VecDeque<(Revision, Duration)>);
-
-impl Sightings {
-    /// Adds a reading. Returns the newest revision that has been known for `age`.
-    fn known_for(&mut self, age: Duration, read: Revision, now: Duration) -> Option<Revision> {
-        if self.0.back().is_none_or(|(last, _)| *last != read) {
-            self.0.push_back((read, now));
-        }
-        let is_old = |(_, seen_at): &&(Revision, Duration)| *seen_at + age <= now;
-        while self.0.get(1).filter(is_old).is_some() {
-            self.0.pop_front();
-        }
-        self.0.front().filter(is_old).map(|(revision, _)| *revision)
-    }
+/// Whether a sweep deletes the messages whose retention has ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ExpiryState {
+    Running,
+    HeldAfterRestore,
 }
 
 impl QueueSweeper {
     /// For the queues of a cluster.
     pub fn new(events: Events) -> Self {
-        Self { events, deleted: 0, sightings: HashMap::new() }
+        Self { events, deleted: 0, sightings: None }
     }
 
     /// One queue that fails keeps no other from being swept.
@@ -67,13 +57,28 @@ impl QueueSweeper {
             outcome = outcome.and(self.purge(&queue).await.map_err(EventError::from));
         }
         let queues = self.events.queues(None).await?;
-        let mut former = std::mem::take(&mut self.sightings);
+        let expiry = self.expiry_state().await?;
+        let mut former = self.sightings.take();
+        let mut present = HashMap::new();
         for queue in queues {
-            let mut sightings = former.remove(&queue.generation()).unwrap_or_default();
-            outcome = outcome.and(self.sweep_queue(&queue, &mut sightings).await);
-            self.sightings.insert(queue.generation(), sightings);
+            let mut sightings = match &mut former {
+                Some(former) => former.remove(&queue.generation()).unwrap_or_default(),
+                None => Sightings::of_older_queue(),
+            };
+            outcome = outcome.and(self.sweep_queue(&queue, &mut sightings, expiry).await);
+            present.insert(queue.generation(), sightings);
         }
+        self.sightings = Some(present);
         outcome
+    }
+
+    /// A switch that cannot be decoded holds the expiry too.
+    async fn expiry_state(&self) -> Result<ExpiryState, KvError> {
+        let found = self.events.feeds.kv.get(&hold::switch_key()).await?;
+        Ok(match found.map(|found| Switch::decode(&found.value)) {
+            None | Some(Ok(Switch { orphans: Orphans::On, .. })) => ExpiryState::Running,
+            Some(_) => ExpiryState::HeldAfterRestore,
+        })
     }
 
     async fn purge(&self, queue: &EventQueue) -> Result<(), KvError> {
@@ -99,23 +104,29 @@ impl QueueSweeper {
         &mut self,
         listed: &EventQueue,
         sightings: &mut Sightings,
+        expiry: ExpiryState,
     ) -> Result<(), EventError> {
         let feeds = &self.events.feeds;
         let counter = QueueReads::new(&*feeds.kv, listed).counter().await?;
-        let Some(counter) = counter.filter(|counter| counter.messages > 0) else { return Ok(()) };
+        let Some(counter) = counter else { return Ok(()) };
+        // The time is read after the counter, so no message counts as older than it is.
+        let now = feeds.runtime.clock.monotonic();
+        sightings.note(counter.revision, now, Duration::from_secs(listed.settings.retention_s));
+        if counter.messages == 0 {
+            return Ok(());
+        }
         let (queue, read) = match self.events.reread(listed).await {
             Ok((queue, read)) if queue.generation() == listed.generation() => (queue, read),
             Ok(_) | Err(EventError::NoQueue(_)) => return Ok(()),
             Err(error) => return Err(error),
         };
         self.return_stranded(&queue).await?;
-        let age = Duration::from_secs(queue.settings.retention_s).min(SEEN_MAX);
-        let now = feeds.runtime.clock.monotonic();
-        let Some(last) = sightings.known_for(age, counter.revision, now) else { return Ok(()) };
+        let bound = sightings.bound(now, Duration::from_secs(queue.settings.retention_s));
+        let Some(bound) = bound.filter(|_| expiry == ExpiryState::Running) else { return Ok(()) };
         // A retention that is raised meanwhile stops the deletion.
         let unchanged = Guard::Revision(queue.record_key()?, read);
         let before = self.deleted;
-        let outcome = self.expire(&queue, &unchanged, last).await;
+        let outcome = self.expire(&queue, &unchanged, bound).await;
         if self.deleted > before {
             tracing::warn!(
                 tenant = %queue.tenant, queue = %queue.name, expired = self.deleted - before,
@@ -145,18 +156,18 @@ impl QueueSweeper {
         }
     }
 
-    /// Deletes the expired messages that were stored up to the revision `last`. Messages lie in the order of their arrival,
-    /// so this ends at the first page without an expired one.
+    /// Deletes the messages within `bound`. Messages lie in the order of their arrival, so this ends at the first page
+    /// without an expired one.
     async fn expire(
         &mut self,
         queue: &EventQueue,
         unchanged: &Guard,
-        last: Revision,
+        bound: ExpiryBound,
     ) -> Result<(), KvError> {
         let feeds = &self.events.feeds;
         let now = feeds.runtime.clock.certain().0;
-        let limit = now.saturating_sub(queue.settings.retention_s * 1000);
-        let end = queue.message_key(MessageNumber { revision: last.0 + 1, index: 0 });
+        let limit = now.saturating_sub(bound.stamped_age.as_secs() * 1000);
+        let end = queue.message_key(MessageNumber { revision: bound.last.0 + 1, index: 0 });
         let Some(range) = queue.all_messages().ending_before(end) else { return Ok(()) };
         let mut messages = Cursor::live(&*feeds.kv, range).page_entries(MESSAGES_PER_PAGE);
         let mut kept = 0;

@@ -342,6 +342,123 @@ async fn the_sweeper_deletes_exactly_the_expired_messages_whatever_the_wall_cloc
     assert_eq!(bed.faults().await, []);
 }
 
+const HOUR_S: u64 = 3600;
+const DAY_S: u64 = 24 * HOUR_S;
+
+impl Bed {
+    async fn messages_in(&self, queue: &EventQueue) -> usize {
+        self.records(queue.all_messages()).await.len()
+    }
+
+    /// The messages that are left after `seconds` and a step of `sweeper`.
+    async fn left_after(&self, seconds: u64, sweeper: &mut QueueSweeper, queue: &EventQueue) -> usize {
+        self.pass(seconds);
+        sweeper.step().await.unwrap();
+        self.messages_in(queue).await
+    }
+}
+
+#[tokio::test]
+async fn a_message_stays_for_its_whole_retention_although_its_timestamp_is_days_too_old() {
+    for is_queue_older in [true, false] {
+        let bed = Bed::new(4).await;
+        let mut sweeper = QueueSweeper::new(bed.one.clone());
+        bed.clock.jump_wall_ms(-10 * 86_400_000);
+        if is_queue_older {
+            bed.create("jobs", |_| {}).await;
+        }
+        sweeper.step().await.unwrap();
+        bed.pass(HOUR_S);
+        let queue = bed.create("jobs", |_| {}).await;
+        bed.one.send(&queue, &[message("job")]).await.unwrap();
+        bed.clock.jump_wall_ms(10 * 86_400_000);
+        assert_eq!(bed.left_after(0, &mut sweeper, &queue).await, 1);
+        assert_eq!(bed.left_after(4 * DAY_S - 1, &mut sweeper, &queue).await, 1);
+        assert_eq!(bed.left_after(1, &mut sweeper, &queue).await, 0);
+    }
+}
+
+#[tokio::test]
+async fn a_new_sweeper_trusts_timestamps_after_an_hour_and_with_a_margin_of_a_day() {
+    let bed = Bed::new(4).await;
+    let queue = bed.create("jobs", |_| {}).await;
+    bed.one.send(&queue, &[message("old")]).await.unwrap();
+    bed.pass(2 * DAY_S);
+    bed.one.send(&queue, &[message("young")]).await.unwrap();
+    bed.pass(4 * DAY_S - 2 * HOUR_S);
+    // By this clock the retention of both has ended.
+    bed.clock.jump_wall_ms(23 * 3_600_000);
+    let mut sweeper = QueueSweeper::new(bed.one.clone());
+    assert_eq!(bed.left_after(0, &mut sweeper, &queue).await, 2);
+    assert_eq!(bed.left_after(HOUR_S - 1, &mut sweeper, &queue).await, 2);
+    assert_eq!(bed.left_after(1, &mut sweeper, &queue).await, 1);
+    assert_eq!(bed.left_after(HOUR_S, &mut sweeper, &queue).await, 1);
+    assert_eq!(bed.left_after(2 * HOUR_S, &mut sweeper, &queue).await, 0);
+}
+
+#[tokio::test]
+async fn after_a_restore_no_message_expires_until_the_operator_has_reconciled() {
+    let bed = Bed::new(4).await;
+    let queue = bed.create("jobs", |settings| settings.retention_s = 60).await;
+    bed.one.send(&queue, &[message("job")]).await.unwrap();
+    let mut sweeper = QueueSweeper::new(bed.one.clone());
+    for (orphans, left) in [("off", 1), ("off", 1), ("garbled", 1), ("on", 0)] {
+        let switch = format!(r#"{{"v":1,"orphans":"{orphans}","reason":""}}"#);
+        bed.write(Write::Put(control::COLLECTION.key(&[]).unwrap(), switch.into())).await;
+        assert_eq!(bed.left_after(30 * DAY_S, &mut sweeper, &queue).await, left, "{orphans}");
+    }
+}
+
+#[tokio::test]
+async fn a_retention_that_is_raised_stops_a_running_deletion() {
+    let bed = Bed::new(4).await;
+    let queue = bed.create("jobs", |settings| settings.retention_s = 60).await;
+    for _ in 0..50 {
+        bed.one.send(&queue, &vec![message("job"); 10]).await.unwrap();
+    }
+    let mut sweeper = QueueSweeper::new(bed.one.clone());
+    sweeper.step().await.unwrap();
+    let raise = |settings: &mut QueueSettings| {
+        settings.retention_s = DAY_S;
+        Ok(())
+    };
+    let correct = async {
+        let length = async || bed.other.queue_length(&queue).await.unwrap().visible;
+        while length().await == 500 {}
+        bed.other.change_queue(&queue, &raise).await.unwrap();
+        length().await
+    };
+    let (left, acknowledged) = tokio::join!(bed.left_after(61, &mut sweeper, &queue), correct);
+    assert!(left > 0 && left as u64 == acknowledged, "{left} of {acknowledged} are left");
+}
+
+#[tokio::test]
+async fn queues_and_tenants_are_reported_from_nine_tenths_of_a_limit_on() {
+    let bed = Bed::new(4).await;
+    bed.one.set_queue_limit(ByteSize(100_000));
+    let report = async || {
+        let fills = bed.one.nearly_full_queues().await.unwrap();
+        Vec::from_iter(fills.into_iter().map(|fill| (fill.percent(), fill.limit)))
+    };
+    let queue = bed.create("jobs", |_| {}).await;
+    bed.one.send(&queue, &[message("x".repeat(89_999))]).await.unwrap();
+    assert_eq!(report().await, []);
+    bed.one.send(&queue, &[message("x")]).await.unwrap();
+    assert_eq!(report().await, [(90, QueueLimit::Bytes(name("jobs")))]);
+
+    for number in 0..4 {
+        let another = bed.create(&number.to_string(), |_| {}).await;
+        bed.one.send(&another, &[message("x".repeat(75_000))]).await.unwrap();
+    }
+    let both = [(97, QueueLimit::TenantBytes), (90, QueueLimit::Bytes(name("jobs")))];
+    assert_eq!(report().await, both);
+    bed.one.purge_queue(&queue).await.unwrap();
+    assert_eq!(report().await, []);
+
+    bed.write(Write::Add(bed.current(&queue).await.count_key(), 950_000)).await;
+    assert_eq!(report().await[1], (95, QueueLimit::Messages(name("jobs"))));
+}
+
 #[tokio::test]
 async fn a_message_returns_although_a_clock_has_hidden_it_for_a_month() {
     let bed = Bed::new(4).await;

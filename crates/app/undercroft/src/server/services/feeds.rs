@@ -2,6 +2,7 @@
 
 use control::buckets::event_targets::EventCheck;
 use control::buckets::links::LinkCheck;
+use control::health::QueueCheck;
 use events::QueueSweeper;
 use feed::{FeedKeeper, FeedWorker};
 use replication::{RecoveryWorker, RefusalRecorder, TargetSweeper};
@@ -16,6 +17,7 @@ pub(super) fn register(services: &mut Services<'_>) {
         events.set_queue_limit(limit);
     }
     services.add_check(EventCheck(events.clone()));
+    services.add_check(QueueCheck::new(events.clone()));
     services.add_check(LinkCheck(replication.clone()));
     services.add_worker(FeedKeeper::new(feeds.clone(), control.engine.clone(), limit));
     services.add_worker(FeedWorker::new(feeds.clone(), events.clone()));

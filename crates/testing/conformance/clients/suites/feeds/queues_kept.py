@@ -3,6 +3,7 @@
 import json
 import os
 import unittest
+import urllib.request
 from typing import Any
 
 from harness.cases import Case, main
@@ -118,7 +119,26 @@ class Full(unittest.TestCase):
         for _ in range(2):
             SQS.send_message(QueueUrl=url, MessageBody="x" * MIB)
         self.assertRaisesRegex(SQS.exceptions.OverLimit, "the queue full is full", SQS.send_message, QueueUrl=url, MessageBody="x")
+        site = Site(ENDPOINT, os.environ["UC_META"])
+        wait_for(lambda: "queue full of tenant" in site.run("status").stdout, lambda: site.run("status"))
+        status = site.ask("status")
+        self.assertRegex(str(status["notes"]), "queue full of tenant .* holds 2.* MiB of at most 2.* MiB.*--queue-limit")
+        self.assertNotIn("queue", str([status["problems"], status["warnings"]]))
+        metrics = urllib.request.build_opener(urllib.request.ProxyHandler({})).open(os.environ["UC_ADMIN"] + "/metrics")
+        self.assertRegex(metrics.read().decode(), r"\nundercroft_queues_nearly_full 1\b")
         SQS.delete_message(QueueUrl=url, ReceiptHandle=receive(url)[0]["ReceiptHandle"])
+        SQS.send_message(QueueUrl=url, MessageBody="x")
+
+
+class FullInEtcd(unittest.TestCase):
+    """The server needs etcd, and no `--queue-limit`."""
+
+    def test_a_queue_is_full_long_before_etcd(self) -> None:
+        url = create("unread")
+        for _ in range(64):
+            SQS.send_message(QueueUrl=url, MessageBody="x" * MIB)
+        self.assertRaisesRegex(SQS.exceptions.OverLimit, "64.* MiB", SQS.send_message, QueueUrl=url, MessageBody="x")
+        SQS.purge_queue(QueueUrl=url)
         SQS.send_message(QueueUrl=url, MessageBody="x")
 
 
