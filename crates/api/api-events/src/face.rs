@@ -87,12 +87,8 @@ impl Face for EventsFace {
                 }
             };
             reply.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(media_type));
-            if text.len() <= SMALL_BODY_MAX_BYTES {
-                return reply.map(|_| ReplyBody::Bytes(text.into()));
-            }
-            // A client may read slowly. Its messages count as received, so it gets them even if no memory comes free.
-            let memory = self.bodies.of(exchange.claimant()).reserve(text.len()).await;
-            reply.map(|_| ReplyBody::Bytes(memory.unwrap_or_default().attach(text)))
+            *reply.body_mut() = reply_body(text, &self.bodies.of(exchange.claimant())).await;
+            reply
         })
     }
 }
@@ -162,6 +158,16 @@ impl EventsFace {
     }
 }
 
+/// A long reply holds memory of `budget`, because its client may read slowly. Its messages count as received already, so
+/// the client gets them even if no memory comes free.
+async fn reply_body(text: String, budget: &Budget) -> ReplyBody {
+    if text.len() <= SMALL_BODY_MAX_BYTES {
+        return ReplyBody::Bytes(text.into());
+    }
+    let memory = budget.reserve(text.len()).await.unwrap_or_default();
+    ReplyBody::Bytes(memory.attach(text))
+}
+
 fn body_max_bytes(operation: &str) -> usize {
     match operation {
         "SendMessage" | "SendMessageBatch" => SEND_BODY_MAX_BYTES,
@@ -205,4 +211,25 @@ fn read_input(head: &Parts, body: &[u8]) -> ApiResult<(String, Value)> {
         name.to_owned(),
         input.ok_or_else(|| ApiError::invalid("The body must be a JSON object."))?,
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use runtime::SimClock;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn received_messages_are_sent_although_slow_readers_hold_all_memory() {
+        let clock = Arc::new(SimClock::default());
+        let text = "x".repeat(64 << 10);
+        let budget = Budget::new(text.len(), clock.clone(), WAIT);
+        let _unread = reply_body(text.clone(), &budget).await;
+        let mut waiting = std::pin::pin!(reply_body(text.clone(), &budget));
+        assert!(futures::poll!(&mut waiting).is_pending());
+        clock.advance(WAIT);
+        assert!(matches!(waiting.await, ReplyBody::Bytes(sent) if sent == text));
+    }
 }

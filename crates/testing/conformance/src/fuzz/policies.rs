@@ -6,6 +6,8 @@ use tenancy::policy::{
 };
 use types::{AccountId, BucketName};
 
+const QUEUE_ARN: &str = "arn:aws:sqs:us-east-1:000000000001:jobs";
+
 /// A refusal names a place. An accepted policy decides, and [`may_allow`] agrees with its decision.
 pub(super) fn policies(data: &[u8]) {
     let (Ok(bucket), Some(owner)) = (BucketName::new("photos"), AccountId::new(1)) else { return };
@@ -14,9 +16,13 @@ pub(super) fn policies(data: &[u8]) {
         (Subject::new(None, SubjectKind::Anonymous), RequestContext::default());
     let mut keys = KeyValues::new();
     keys.push("aws:Referer", text.as_ref());
-    for kind in
-        [PolicyKind::Identity, PolicyKind::Bucket(&bucket), PolicyKind::Table, PolicyKind::Trust]
-    {
+    for kind in [
+        PolicyKind::Identity,
+        PolicyKind::Bucket(&bucket),
+        PolicyKind::Table,
+        PolicyKind::Queue,
+        PolicyKind::Trust,
+    ] {
         let policy = match Policy::parse(&text, kind) {
             Ok(policy) => NamedPolicy { name: String::new(), policy: policy.into() },
             Err(error) => {
@@ -25,9 +31,13 @@ pub(super) fn policies(data: &[u8]) {
             }
         };
         let policies = Policies { resource: Some(&policy), ..Policies::default() };
+        let (action, arn, prefix) = match kind {
+            PolicyKind::Queue => ("sqs:SendMessage", QUEUE_ARN, "arn:aws:sqs:"),
+            _ => ("s3:GetObject", "arn:aws:s3:::photos/anonymous/é", "arn:aws:s3:::photos/"),
+        };
         let request = |resource| AccessRequest {
             subject: &subject,
-            action: "s3:GetObject",
+            action,
             resource,
             owner,
             region: "us-east-1",
@@ -35,10 +45,8 @@ pub(super) fn policies(data: &[u8]) {
             keys: &keys,
             object: ObjectState::Unread,
         };
-        let decision = decide(&request("arn:aws:s3:::photos/anonymous/é"), &policies).decision;
-        assert!(
-            decision == Decision::Deny || may_allow(&request("arn:aws:s3:::photos/"), &policies)
-        );
+        let decision = decide(&request(arn), &policies).decision;
+        assert!(decision == Decision::Deny || may_allow(&request(prefix), &policies));
     }
 }
 
@@ -50,6 +58,9 @@ pub(super) fn seeds() -> Vec<Vec<u8>> {
         r#"{"Statement":{"Effect":"Deny","NotAction":"kms:*","NotResource":"arn:aws:s3:*:*:a/*",
         "Condition":{"ForAnyValue:NumericEqualsIfExists":{"s3:max-keys":[1,2.5]},"Null":{"s3:ExistingObjectTag/a":true}}}}"#,
         r#"{"Statement":{"Effect":"Allow","Action":"sts:AssumeRole","Principal":{"AWS":["arn:aws:iam::000000000001:role/a/b"]}}}"#,
+        r#"{"Statement":[{"Sid":"a","Effect":"Allow","Principal":"*","Action":"SQS:Send*","Resource":"arn:aws:sqs:*:000000000001:j?bs"},
+        {"Effect":"Deny","Principal":{"Service":"s3.amazonaws.com"},"Action":"sqs:*","Resource":"*",
+        "Condition":{"ArnNotLike":{"aws:SourceArn":"arn:aws:s3:*:*:photos"},"Null":{"aws:ResourceTag/team":true}}}]}"#,
     ];
     seeds.map(|seed| seed.as_bytes().to_vec()).into()
 }
