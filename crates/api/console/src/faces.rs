@@ -1,4 +1,4 @@
-//! Calls the faces of S3, DynamoDB and usage in this process, signed with the visitor's key and from the visitor's address.
+//! Calls the faces of S3, DynamoDB, SQS and usage in this process, signed with the visitor's key and from the visitor's address.
 
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine as _;
@@ -42,7 +42,7 @@ pub(crate) struct FaceCall<'a> {
     body: Bytes,
 }
 
-/// The error documents of all three faces.
+/// The error documents of all faces.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct ErrorDocument {
@@ -248,6 +248,9 @@ fn refusal(status: StatusCode, body: &[u8]) -> Problem {
         "ResourceNotFoundException" | "TableNotFoundException" | "BackupNotFoundException" => {
             StatusCode::NOT_FOUND
         }
+        "QueueDoesNotExist" => StatusCode::NOT_FOUND,
+        // SQS gives it 403, which a page would show as a missing permission.
+        "RequestThrottled" => StatusCode::SERVICE_UNAVAILABLE,
         "ExpiredToken" | "ExpiredTokenException" => return Problem::signed_out(),
         _ => status,
     };
@@ -272,6 +275,8 @@ mod tests {
                 "b",
             ),
             (r#"{"code":"A","message":"b"}"#, 400, "A", "b"),
+            (r#"{"__type":"x#QueueDoesNotExist","message":"b"}"#, 404, "QueueDoesNotExist", "b"),
+            (r#"{"__type":"x#RequestThrottled","message":"b"}"#, 503, "RequestThrottled", "b"),
             ("", 400, "", "Bad Request"),
         ] {
             let problem = refusal(StatusCode::BAD_REQUEST, body.as_bytes());

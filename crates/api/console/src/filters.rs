@@ -15,6 +15,7 @@ pub(crate) fn register(environment: &mut Environment<'static>) {
     environment.add_filter("number", number);
     environment.add_filter("counted", counted);
     environment.add_filter("span", |seconds: u64| TimeSpan(rounded(seconds)).to_string());
+    environment.add_filter("period", period);
     environment.add_filter("rfc3339", rfc3339);
     environment.add_filter("sentence", sentence);
     environment
@@ -56,6 +57,14 @@ fn rounded(seconds: u64) -> Duration {
     Duration::from_secs(seconds.saturating_add(unit / 2) / unit * unit)
 }
 
+/// A setting in seconds, in the largest unit that shows it exactly.
+fn period(seconds: u64) -> String {
+    let units = [(86_400, "day"), (3600, "hour"), (60, "minute")];
+    let exact = units.into_iter().find(|(unit, _)| seconds > 0 && seconds.is_multiple_of(*unit));
+    let (unit, noun) = exact.unwrap_or((1, "second"));
+    counted(seconds / unit, noun, None)
+}
+
 /// Takes Unix milliseconds, or a text that has this form already.
 fn rfc3339(moment: &Value) -> String {
     let from_millis = |millis: i64| UnixMillis(millis.try_into().ok()?).to_rfc3339_seconds();
@@ -89,6 +98,7 @@ mod tests {
             (r#"url("a", "b/?", key="x/&y", nothing=none, empty="")"#, "../a/b%2F%3F?key=x/%26y"),
             ("1002003|number", "1,002,003"),
             (r#"1|counted("key") ~ 0|counted("policy", "policies")"#, "1 key0 policies"),
+            ("0|period ~ 3600|period ~ 5400|period ~ 121|period", "0 seconds1 hour90 minutes121 seconds"),
             ("86400000|rfc3339", "1970-01-02T00:00:00Z"),
             (r#""it is full"|sentence ~ "s3:x is none."|sentence"#, "It is full.s3:x is none."),
         ] {

@@ -1,7 +1,7 @@
 //! The web console: a face whose pages the server renders from templates.
 //!
 //! The console has no rights of its own. A login is a temporary key, and the console signs requests with it to the faces of S3,
-//! DynamoDB and usage in this process (`faces.rs`). So policies, quotas, locks, billing and the audit log apply exactly as they do to
+//! DynamoDB, SQS and usage in this process (`faces.rs`). So policies, quotas, locks, billing and the audit log apply exactly as they do to
 //! any other client, and have no second implementation here. Pages on identities call `iam` as the signed-in user, and operators'
 //! pages call `control`.
 //!

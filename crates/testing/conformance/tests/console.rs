@@ -78,6 +78,12 @@ fn objects() {
 }
 
 #[test]
+fn queues() {
+    soak::needs!(Python);
+    under_dev("test_queues.py", "--nodes=1");
+}
+
+#[test]
 fn tables() {
     soak::needs!(Python);
     under_dev("test_tables.py", "--nodes=1");

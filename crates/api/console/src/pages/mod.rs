@@ -4,6 +4,7 @@ mod access;
 mod buckets;
 mod cluster;
 mod objects;
+mod queues;
 mod sign_in;
 mod tables;
 mod tags;
@@ -16,6 +17,7 @@ pub(crate) static SECTIONS: &[&MenuSection] = &[
     &buckets::SECTION,
     &objects::SECTION,
     &tables::SECTION,
+    &queues::SECTION,
     &access::SECTION,
     &usage::SECTION,
     &cluster::SECTION,

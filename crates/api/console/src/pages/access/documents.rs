@@ -57,7 +57,7 @@ pub(super) fn statement(policy: &str, index: usize) -> Option<String> {
 }
 
 /// Lays out valid JSON. Unlike a round trip through a map, it keeps the order of keys and the spelling of numbers.
-pub(super) fn indented(json: &str) -> String {
+pub(in crate::pages) fn indented(json: &str) -> String {
     let (mut text, mut depth) = (String::new(), 0_usize);
     let (mut is_quoted, mut is_escaped) = (false, false);
     let line_break = |depth: usize| format!("\n{}", "  ".repeat(depth));

@@ -3,7 +3,7 @@
 //! Names go into the query, because `..` is a valid name.
 
 mod client_settings;
-mod documents;
+pub(super) mod documents;
 mod explain;
 mod grants;
 mod groups;

@@ -1,4 +1,4 @@
-//! The parts that the lists of buckets and of tables share.
+//! The parts that the lists of buckets, tables and queues share.
 
 use serde::Serialize;
 

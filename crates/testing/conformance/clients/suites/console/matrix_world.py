@@ -1,4 +1,4 @@
-"""The tenants and identities of the matrix, and their state as S3, DynamoDB, IAM and the admin API show it.
+"""The tenants and identities of the matrix, and their state as S3, DynamoDB, SQS, IAM and the admin API show it.
 
 Each name or value of the victim that no URL needs begins with `canary`.
 """
@@ -23,7 +23,7 @@ from harness.console.harness import (
 )
 
 TENANT, PASSWORD = "victimcorp", "the-first-password"
-READS = ["s3:Get*", "s3:List*", "iam:Get*", "iam:List*", "undercroft:Get*", "ce:Get*"]
+READS = ["s3:Get*", "s3:List*", "iam:Get*", "iam:List*", "undercroft:Get*", "ce:Get*", "sqs:Get*", "sqs:List*"]
 READS += [
     f"dynamodb:{it}"
     for it in ("Describe*", "List*", "GetItem", "Scan", "Query", "PartiQLSelect")
@@ -65,6 +65,7 @@ class World:
         self.s3, self.db, self.iam = (
             client(service, self.owner) for service in ("s3", "dynamodb", "iam")
         )
+        self.sqs = client("sqs", self.owner)
         self.account: str = admin("GET", f"/v1/tenants/{TENANT}")["tenant"]
         ended = new_user("ended", allow("*"), root=self.owner)
         keys = {
@@ -105,7 +106,11 @@ class World:
     def fill(self) -> None:
         self.s3.create_bucket(Bucket="canarybucket")
         self.s3.put_object(Bucket="canarybucket", Key="a", Body=b"a")
-        client("sqs", self.owner).create_queue(QueueName="canaryevents")
+        self.sqs.create_queue(QueueName="canaryevents")
+        self.sqs.create_queue(QueueName="canarydead")
+        redrive = {"deadLetterTargetArn": f"arn:aws:sqs:us-east-1:{self.account}:canarydead", "maxReceiveCount": 1000}
+        jobs = self.sqs.create_queue(QueueName="jobs", Attributes={"RedrivePolicy": json.dumps(redrive)})["QueueUrl"]
+        self.sqs.send_message(QueueUrl=jobs, MessageBody="canarymessage")
         rule = {"QueueArn": f"arn:aws:sqs:us-east-1:{self.account}:canaryevents", "Events": ["s3:ObjectCreated:*"]}
         self.s3.put_bucket_notification_configuration(
             Bucket="canarybucket", NotificationConfiguration={"QueueConfigurations": [rule]}
@@ -174,6 +179,7 @@ class World:
                 allow("s3:GetObject", "arn:aws:s3:::files/*")
                 | {"Principal": {"AWS": self.account}}
             ),
+            "queue_policy": lambda: policy(allow("sqs:SendMessage") | {"Principal": {"AWS": self.account}}),
             "policy": lambda: f"arn:aws:iam::{self.account}:policy/shared",
             "upload": lambda: self.upload()["UploadId"],
             "etag": lambda: self.s3.list_parts(**self.upload())["Parts"][0]["ETag"],
@@ -224,6 +230,7 @@ class World:
         sections = {
             "buckets": self.buckets,
             "tables": self.tables,
+            "queues": self.queues,
             "cluster": self.cluster,
         }
         if route == "/cluster/backups":
@@ -296,6 +303,11 @@ class World:
             self.db.list_tables()["TableNames"],
             self.db.scan(TableName="records")["Items"],
         )
+
+    def queues(self) -> Any:
+        # Events reach the other queue at their own pace.
+        urls = [url for url in self.sqs.list_queues()["QueueUrls"] if not url.endswith("canaryevents")]
+        return {url: self.sqs.get_queue_attributes(QueueUrl=url, AttributeNames=["All"])["Attributes"] for url in urls}
 
     def identities(self) -> Any:
         def whole(noun: str) -> list[Any]:

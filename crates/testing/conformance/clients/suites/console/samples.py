@@ -17,6 +17,7 @@ PHOTO = f"{FOLDER}glacier-lagoon.png"
 LONG_BUCKET = "customer-support-attachments-eu-central-production-archive"
 LONG_KEY = "tickets/Re: Fwd: <urgent> Größenänderung & 請求書/" + "scan_0042_" * 12 + ".pdf"
 LONG_USER = "continuous-integration-runner-for-the-nightly-release-builds"
+LONG_QUEUE = "invoices_" * 8 + "retries"
 FIRST_ORDER = {"customer": {"S": "ada@example.com"}, "order": {"N": "1041"}}
 
 
@@ -173,6 +174,20 @@ def create_tables() -> None:
         tables.put_item(TableName="orders", Item=item)
 
 
+def create_queues() -> None:
+    sqs, account = client("sqs"), client("sts").get_caller_identity()["Account"]
+    arn = f"arn:aws:sqs:us-east-1:{account}"
+    sqs.create_queue(QueueName=LONG_QUEUE)
+    redrive = json.dumps({"deadLetterTargetArn": f"{arn}:{LONG_QUEUE}", "maxReceiveCount": 5})
+    shared = policy(allow("sqs:SendMessage", f"{arn}:invoices") | {"Principal": {"AWS": account}})
+    url = sqs.create_queue(QueueName="invoices", Attributes={"RedrivePolicy": redrive, "Policy": shared})["QueueUrl"]
+    attributes = {"trace": {"DataType": "String", "StringValue": "5759e988" * 12}}
+    for order in (1041, 1042):
+        body = json.dumps({"order": order, "customer": "ada@example.com", "attachment": LONG_KEY})
+        sqs.send_message(QueueUrl=url, MessageBody=body, MessageAttributes=attributes)
+    sqs.send_message(QueueUrl=url, MessageBody="remind", DelaySeconds=900)
+
+
 def create_users() -> Identity:
     """Returns the key of a user who may only read one bucket."""
     iam = client("iam")
@@ -233,4 +248,5 @@ def fill() -> tuple[Identity, Identity]:
     create_feeds()
     put_objects()
     create_tables()
+    create_queues()
     return create_users(), create_tenants()

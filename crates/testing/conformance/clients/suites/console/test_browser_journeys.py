@@ -129,6 +129,30 @@ class Journeys(unittest.TestCase):
         tab.follow(tab.link(table))
         expect(tab.page.get_by_role("row").filter(has_text="lamp")).to_contain_text("grün")
 
+    def test_a_queue_is_created_used_and_purged(self) -> None:
+        sqs, name, body = client("sqs"), unique("jobs"), "resize <b>&\n grün.jpg "
+        tab = self.root_at("Queues")
+        tab.button("Create queue").click()
+        tab.field("name").fill(name)
+        tab.follow(tab.button("Create"))
+        url = sqs.get_queue_url(QueueName=name)["QueueUrl"]
+        tab.button("Send message").click()
+        tab.field("body").fill(body)
+        tab.follow(tab.button("Send"))
+
+        tab.button("Look at messages").click()
+        expect(tab.page.get_by_role("dialog")).to_contain_text("counts as a receipt")
+        tab.follow(tab.button("Receive messages"))
+        self.assertEqual(tab.page.locator("#received pre").text_content(), body)
+        [message] = sqs.receive_message(QueueUrl=url, VisibilityTimeout=0, MessageSystemAttributeNames=["All"])["Messages"]
+        self.assertEqual((message["Body"], message["Attributes"]["ApproximateReceiveCount"]), (body, "2"))
+
+        tab.button("Purge queue").click()
+        tab.field("confirm").fill(name)
+        tab.follow(tab.button("Purge queue"))
+        expect(tab.page.locator("#notice")).to_be_visible()
+        self.assertNotIn("Messages", sqs.receive_message(QueueUrl=url))
+
     def test_a_new_user_sees_only_its_bucket(self) -> None:
         own, other, name = new_bucket(), new_bucket(), unique("ann")
         for bucket in (own, other):

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from harness.console.chromium import Tab, launch
 from harness.console.harness import ENDPOINT, ROOT, Identity, admin, client, link
 from playwright.sync_api import Browser
-from suites.console.samples import FIRST_ORDER, FOLDER, LONG_BUCKET, LONG_KEY, LONG_USER, PHOTO
+from suites.console.samples import FIRST_ORDER, FOLDER, LONG_BUCKET, LONG_KEY, LONG_QUEUE, LONG_USER, PHOTO
 
 # These routes answer with a file or a redirect.
 NO_PAGES = {"Home", "StartSignOn", "FinishSignOn", "CostsFile", "Download", "Preview", "DownloadFolder"}
@@ -60,6 +60,9 @@ def data_views() -> list[View]:
         View("TableItem", link("/tables/orders/item", key=json.dumps(FIRST_ORDER))),
         View("TablePartiql", "/tables/orders/partiql", then=sending("RunStatement")),
         View("TableSettings", "/tables/orders/settings"),
+        View("Queues", "/queues"),
+        View("Queue", "/queues/queue?name=invoices", then=sending("ReceiveQueueMessages")),
+        View("Queue-long", link("/queues/queue", name=LONG_QUEUE)),
         View("Usage", "/usage"),
         View("Costs", "/usage/costs"),
         View("Advice", "/usage/advice?days=1"),
@@ -122,6 +125,7 @@ def visitor_views(reader: Identity, newcomer: Identity) -> list[View]:
     """Takes the keys that `samples.fill` returns."""
     return [
         View("Buckets-empty", "/buckets", newcomer),
+        View("Queues-empty", "/queues", newcomer),
         View("Usage-empty", "/usage", newcomer),
         View("Users-denied", "/access", reader),
         View("Cluster-denied", "/cluster", reader, 403),

@@ -229,6 +229,9 @@ class Scene:
         wait_for(lambda: "canary" in str(self.call("sqs", "ReceiveMessage", QueueUrl=url, VisibilityTimeout=0, MaxNumberOfMessages=10)), "the event")
         return url
 
+    def make_queue_name(self) -> str:
+        return self["queue"].rpartition("/")[2]
+
     def make_receipt(self) -> str:
         return self.call("sqs", "ReceiveMessage", QueueUrl="$queue", WaitTimeSeconds=20)["Messages"][0]["ReceiptHandle"]
 

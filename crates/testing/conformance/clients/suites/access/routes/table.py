@@ -230,6 +230,7 @@ ON_OBJECT = "POST /buckets/$bucket/object?key=doc"
 ON_LOCKED = "POST /buckets/$locked/object?key=doc"
 ON_BUCKET = "POST /buckets/$bucket/settings"
 ON_TABLE = "POST /tables/$table/settings"
+ON_QUEUE = "POST /queues/queue?name=$queue_name"
 ITEM = '/tables/$table/item?key={"id":{"S":"one"}}'
 UPLOAD = "PUT /buckets/$bucket/upload?key=big&crc32=" + quote(base64.b64encode(zlib.crc32(b"sent").to_bytes(4)).decode())
 
@@ -273,6 +274,10 @@ CONSOLE = [
     Route("RestoreTableBackup", GROWS, FROM_BACKUP, Console(ON_TABLE, arn="$backup", target="copy")),
     Route("RestoreTableToTime", GROWS, TO_TIME, Console("POST /tables/$logged/settings", target="copy")),
     Route("DeleteTable", ALTERS, "dynamodb:DeleteTable", Console(ON_TABLE, confirm="$table")),
+    Route("SendQueueMessage", GROWS, "sqs:SendMessage", Console(ON_QUEUE, body="sent")),
+    Route("ReceiveQueueMessages", READS, "sqs:ReceiveMessage", Console(ON_QUEUE)),
+    Route("PurgeQueue", ALTERS, "sqs:PurgeQueue", Console(ON_QUEUE, confirm="$queue_name")),
+    Route("DeleteQueue", ALTERS, "sqs:DeleteQueue", Console(ON_QUEUE, confirm="$queue_name")),
 ]
 
 ROUTES = OBJECTS + REPLICAS + SNAPSHOTS + TABLES + DOCUMENTS + QUEUES + CONSOLE

@@ -1,0 +1,41 @@
+//! The list of queues, and the page of one. Both speak the API of SQS, and offer only what the visitor may do.
+//!
+//! A queue's name goes into the query, because `..` is a valid name.
+
+mod client;
+mod list;
+mod messages;
+mod queue;
+mod settings;
+
+use super::buckets::actions;
+use crate::files::embed;
+use crate::routes::Audience::SignedIn;
+use crate::routes::{FormAction, MenuSection, Route};
+
+const LIST: &[FormAction] = actions! {
+    "CreateQueue" "The queue was created." list::create;
+};
+
+const QUEUE: &[FormAction] = actions! {
+    "SendQueueMessage" "The message was sent." messages::send;
+    "ReceiveQueueMessages" "The messages were received." messages::receive;
+    "SaveQueueSettings" "The settings were saved." settings::save_numbers;
+    "SetDeadLetterQueue" "The dead-letter queue was saved." settings::set_dead_letter_queue;
+    "SaveQueuePolicy" "The queue's policy was saved." settings::save_policy;
+    "PurgeQueue" "All messages were deleted." queue::purge;
+    "DeleteQueue" "The queue was deleted." queue::delete;
+};
+
+pub(super) static SECTION: MenuSection = MenuSection {
+    name: "queues",
+    routes: &[
+        Route::page("/queues", "Queues", SignedIn, |visit| Box::pin(list::show(visit)), LIST),
+        Route::page("/queues/queue", "Queue", SignedIn, |visit| Box::pin(queue::show(visit)), QUEUE),
+    ],
+    files: embed![
+        "templates/queues/list.html",
+        "templates/queues/queue.html",
+        "templates/queues/messages.html",
+    ],
+};

@@ -1,0 +1,78 @@
+//! The page of a queue, its purge and its deletion.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use super::client::{QueueClient, all_names, arn, may, names_in};
+use super::settings;
+use crate::problem::{Problem, UnlessDenied as _};
+use crate::reply::{Link, Outcome, Reply};
+use crate::visit::Visit;
+
+/// The operations that the page offers if the gate would allow them.
+const OPERATIONS: [&str; 6] = [
+    "SendMessage",
+    "ReceiveMessage",
+    "SetQueueAttributes",
+    "ListDeadLetterSourceQueues",
+    "PurgeQueue",
+    "DeleteQueue",
+];
+
+pub(super) async fn show(visit: &Visit) -> Outcome {
+    page(visit, None).await
+}
+
+/// `received` has the messages that a form has just received.
+pub(super) async fn page(visit: &Visit, received: Option<Vec<Value>>) -> Outcome {
+    let queue = QueueClient::of(visit)?;
+    let name = queue.name.as_str();
+    let attributes = queue.attributes().await.unless_denied()?;
+    let mut allowed = BTreeMap::new();
+    for operation in OPERATIONS {
+        allowed.insert(operation, may(visit, operation, name).await?);
+    }
+    let is_allowed = |operation: &str| allowed.get(operation) == Some(&true);
+    let mut sources = Vec::new();
+    if is_allowed("ListDeadLetterSourceQueues") {
+        let reply = queue.call("ListDeadLetterSourceQueues", json!({})).await.unless_denied()?;
+        sources.extend(reply.iter().flat_map(|reply| names_in(&reply["queueUrls"])));
+    }
+    let mut others = Vec::new();
+    if is_allowed("SetQueueAttributes") && may(visit, "ListQueues", "*").await? {
+        others = all_names(&queue.client).await.unless_denied()?.unwrap_or_default();
+        others.retain(|other| other != name);
+    }
+    let data = json!({
+        "queue": name,
+        "arn": arn(visit, name)?,
+        "address": visit.endpoint_url(&visit.config.s3_endpoint) + &queue.path,
+        "may": allowed,
+        "counts": attributes.as_ref().map(|it| it.counts()).transpose()?,
+        "settings": attributes.as_ref().map(settings::view).transpose()?,
+        "sources": sources,
+        "others": others,
+        "received": received,
+    });
+    Reply::page("queues/queue.html", data)
+}
+
+pub(super) async fn purge(visit: &Visit) -> Outcome {
+    confirmed(visit)?.call("PurgeQueue", json!({})).await?;
+    Ok(Reply::Back)
+}
+
+pub(super) async fn delete(visit: &Visit) -> Outcome {
+    confirmed(visit)?.call("DeleteQueue", json!({})).await?;
+    Ok(Reply::Go(Link::to(["queues"])))
+}
+
+/// The page's queue, if the visitor has typed its name.
+fn confirmed(visit: &Visit) -> Result<QueueClient, Problem> {
+    let queue = QueueClient::of(visit)?;
+    if visit.form.optional("confirm") != Some(queue.name.as_str()) {
+        return Err(Problem::invalid("This is not the queue's name.").at("confirm"));
+    }
+    Ok(queue)
+}
