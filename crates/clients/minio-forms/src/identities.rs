@@ -138,9 +138,6 @@ pub struct ImportResult {
     pub adapted: BTreeMap<String, Vec<ImportProblem>>,
     /// Set by a server that knows [`ImportMode`], which version 0.3 does not.
     pub knows_modes: bool,
-    /// The account that has taken an [`IdentityTransfer`].
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub account: Option<String>,
 }
 
 /// The parameter `mode` of an import. It overrides `dry-run`, so a caller that sends both changes nothing in a server

@@ -12,7 +12,7 @@ use minio_forms::identities::{
 use minio_forms::policy::BUILT_IN;
 use minio_forms::sealed::{self, BodyCipher, RANDOM_BYTES};
 use runtime::{Entropy as _, RealEntropy};
-use s3_client::{Credentials, Observed, S3Error};
+use s3_client::{Credentials, S3Error};
 use serde_json::Value;
 
 use crate::fault::{FaultKind, MirrorFault, MirrorResult, retry};
@@ -20,6 +20,7 @@ use crate::plan::Harm;
 use crate::plan::settings::import_mode;
 use crate::report::{Findings, Severity};
 use crate::run::MirrorJob;
+use crate::settings::unprotected_buckets;
 use crate::stores::MirrorTarget;
 use crate::stores::server::ServerStore;
 
@@ -77,10 +78,12 @@ pub(crate) async fn carry_identities(
     Ok(counts.into())
 }
 
-/// Sends the identities of the source's tenant to the target's tenant. Returns their numbers by kind.
+/// Sends the identities of the source's tenant to the target's tenant. Returns their numbers by kind, and puts the
+/// buckets for which new keys and roles wait into `unprotected`.
 pub(crate) async fn transfer_identities(
     job: &MirrorJob,
     findings: &mut Findings,
+    unprotected: &mut Vec<String>,
 ) -> MirrorResult<BTreeMap<&'static str, usize>> {
     let MirrorTarget::Server(server) = &job.target else { return Ok(BTreeMap::new()) };
     let plain = retry(&*job.clock, || job.source.own_identities()).await?;
@@ -94,18 +97,20 @@ pub(crate) async fn transfer_identities(
         .map(Bytes::from)
         .ok_or_else(|| MirrorFault::new(FaultKind::Refused, "the export cannot be encrypted"))?;
     let mode = import_mode(&job.mandate());
+    *unprotected = Box::pin(unprotected_buckets(job)).await?;
+    let holds_back = mode != ImportMode::Compare && !unprotected.is_empty();
     let request = || {
-        let request = server.admin(Method::PUT, "import-identities");
-        request.query("source", &transfer.source).query("mode", mode.word()).document(body.clone())
+        server
+            .admin(Method::PUT, "import-identities")
+            .query("source", &transfer.source)
+            .query("mode", mode.word())
+            .query("hold-back", &holds_back.to_string())
+            .document(body.clone())
     };
     let reply = server.send(request).await?;
     let result: ImportResult =
         serde_json::from_slice(&reply.body).map_err(|_| server.fault(S3Error::Malformed))?;
     report(job, &result, mode, findings);
-    let account = transfer.source.rsplit(':').next().unwrap_or_default();
-    if result.account.as_deref() != Some(account) {
-        Box::pin(name_policies_with(account, job, findings)).await?;
-    }
     for note in &transfer.notes {
         findings.add(Severity::Left, "it stays behind", note);
     }
@@ -113,25 +118,6 @@ pub(crate) async fn transfer_identities(
         (kind, transfer.identities[kind].as_object().map_or(0, serde_json::Map::len))
     };
     Ok([USERS, GROUPS, ROLES, POLICIES].map(count).into())
-}
-
-/// A bucket policy is copied as it is. Where it names the source's account, its Deny binds no copied identity.
-async fn name_policies_with(
-    account: &str,
-    job: &MirrorJob,
-    findings: &mut Findings,
-) -> MirrorResult<()> {
-    for bucket in retry(&*job.clock, || job.source.buckets()).await? {
-        let policy = retry(&*job.clock, || job.source.setting(&bucket, "policy")).await?;
-        // The comparison of settings reports a policy that cannot be read.
-        if let Observed::Present(text) = policy
-            && String::from_utf8_lossy(&text).contains(account)
-        {
-            let cause = "its policy names the source's account, so it neither allows nor denies anything to the copied identities: mirror into a tenant with that number, or edit the policy";
-            findings.add(Severity::Left, cause, &bucket);
-        }
-    }
-    Ok(())
 }
 
 fn add_root_key(

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use runtime::Clock;
 use s3_client::Uploader;
 use s3_client::pace::BandwidthLimit;
-use tokio::sync::Semaphore;
+use tokio::sync::{OnceCell, Semaphore};
 use tokio::task::JoinSet;
 
 use crate::content::ProvenCopies;
@@ -23,7 +23,7 @@ use crate::plan::{Mandate, overlaps};
 use crate::progress::MirrorProgress;
 use crate::replace::SwapTurns;
 use crate::report::{BucketTally, Findings, MirrorReport, Severity};
-use crate::settings::{BucketSettings, PendingSettings};
+use crate::settings::{AccountMove, BucketSettings, PendingSettings};
 use crate::stores::location::locate;
 use crate::stores::{KeyAddress, ListedEntry, MirrorPlace, MirrorTarget, ObjectStore, StoreKind};
 use crate::sweep::Sweep;
@@ -84,6 +84,7 @@ pub(crate) struct MirrorJob {
     pub(crate) progress: Arc<MirrorProgress>,
     pub(crate) proven: ProvenCopies,
     pub(crate) pending_settings: PendingSettings,
+    pub(crate) accounts: OnceCell<Option<AccountMove>>,
     pub(crate) outages: SourceOutages,
     pub(crate) terminal: Terminal,
     pub(crate) budget: Mutex<LossBudget>,
@@ -125,6 +126,8 @@ pub(crate) struct PassOutcome {
     pub(crate) findings: Findings,
     buckets: Vec<BucketOutcome>,
     identities: BTreeMap<&'static str, usize>,
+    /// The buckets for which new keys and roles wait.
+    unprotected: Vec<String>,
 }
 
 struct BucketOutcome {
@@ -210,6 +213,7 @@ impl MirrorJob {
             progress: Arc::new(MirrorProgress::new(clock.clone())),
             proven: ProvenCopies::default(),
             pending_settings: PendingSettings::default(),
+            accounts: OnceCell::new(),
             outages: SourceOutages::default(),
             terminal: Terminal::default(),
             budget: Mutex::new(LossBudget::new(options.max_removals)),
@@ -232,6 +236,11 @@ impl MirrorJob {
     /// Whether versions keep their identity. Files have none, and become ordinary uploads.
     pub(crate) fn keeps_versions(&self) -> bool {
         self.target_kind.takes_versions() && self.source.kind() != StoreKind::Folder
+    }
+
+    /// Whether the run copies the identities of an Undercroft.
+    pub(crate) fn moves_identities(&self) -> bool {
+        self.options.identities == IdentityScope::Any && self.source.kind() == StoreKind::Undercroft
     }
 
     /// The changes that the planner allows at present.
@@ -273,7 +282,7 @@ impl MirrorJob {
         let mut mode = first_mode;
         let mut left = PASSES_MAX;
         let mut has_surveyed = false;
-        let PassOutcome { mut findings, buckets, identities } = loop {
+        let mut outcome = loop {
             let outcome = Box::pin(self.pass(mode)).await?;
             let has_changed = outcome.findings.has(Severity::Changed);
             let is_settled = !has_changed && (mode == PassMode::Verify || !verifies);
@@ -291,15 +300,8 @@ impl MirrorJob {
                 mode = first_mode;
             }
         };
-        self.progress.begin_settings();
-        for BucketOutcome { pair, is_complete, .. } in &buckets {
-            if findings.has_stopped {
-                break;
-            }
-            let mut settings = BucketSettings { job: self, pair, findings: &mut findings };
-            let finished = Box::pin(settings.finish(*is_complete)).await;
-            finished.unwrap_or_else(|fault| findings.stop(&fault, &pair.name()));
-        }
+        Box::pin(self.finish_settings(&mut outcome)).await;
+        let PassOutcome { mut findings, buckets, identities, .. } = outcome;
         if self.source.kind() == StoreKind::Minio {
             let cause = "MinIO lists no key a/b while it has a version of a. To find such keys, \
                          stop it, and compare its drives with --dry-run";
@@ -314,6 +316,27 @@ impl MirrorJob {
             self.progress.totals(),
             (only_compares, mode == PassMode::Verify),
         ))
+    }
+
+    /// Carries the remaining settings over, and then the keys and roles that have waited for a policy.
+    async fn finish_settings(&self, outcome: &mut PassOutcome) {
+        self.progress.begin_settings();
+        let findings = &mut outcome.findings;
+        for BucketOutcome { pair, is_complete, .. } in &outcome.buckets {
+            if findings.has_stopped {
+                break;
+            }
+            let mut settings = BucketSettings { job: self, pair, findings };
+            let finished = Box::pin(settings.finish(*is_complete)).await;
+            finished.unwrap_or_else(|fault| findings.stop(&fault, &pair.name()));
+        }
+        if !outcome.unprotected.is_empty() && !findings.has_stopped && !self.options.is_dry {
+            self.identities(outcome).await;
+        }
+        for bucket in &outcome.unprotected {
+            let cause = "the target's policy lacks a Deny of the source's, so no new key or role is copied, and earlier copies are not bound by it";
+            outcome.findings.add(Severity::Differs, cause, bucket);
+        }
     }
 
     /// The buckets to copy. A directory stands for whatever the other side names.
@@ -523,7 +546,8 @@ impl MirrorJob {
         }
     }
 
-    async fn identities(&self, PassOutcome { findings, identities, .. }: &mut PassOutcome) {
+    async fn identities(&self, outcome: &mut PassOutcome) {
+        let PassOutcome { findings, identities, unprotected, .. } = outcome;
         let origin = self.source.kind();
         let scope = self.options.identities;
         let carried = if scope != IdentityScope::None
@@ -534,7 +558,8 @@ impl MirrorJob {
             let carried = Box::pin(carry_identities(self, findings)).await;
             carried.map_err(|fault| (fault, "; --no-users leaves them out"))
         } else if scope == IdentityScope::Any {
-            Box::pin(transfer_identities(self, findings)).await.map_err(|fault| (fault, ""))
+            let carried = Box::pin(transfer_identities(self, findings, unprotected)).await;
+            carried.map_err(|fault| (fault, ""))
         } else {
             if origin != StoreKind::Folder && self.target_kind != StoreKind::Folder {
                 findings

@@ -5,12 +5,14 @@
 //!
 //! Not here: the meaning of AWS's documents, and the comparison with a cluster (crate `setup`).
 
+mod accounts;
 mod faults;
 mod model;
 mod reader;
 mod syntax;
 mod values;
 
+pub use accounts::replace_account;
 pub use faults::{FieldPath, FileFault, FileLines, RefusedFile};
 pub use model::{
     BucketSetup, GroupSetup, KeySetup, PolicySetup, ProviderSetup, QueueSetup, QuotaSetup,

@@ -2,7 +2,7 @@
 //!
 //! The identities have the form of a set-up file. They hold secrets, so both bodies are encrypted like those of mc.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use control::setup::{ExportSecrets, identity_states};
 use iam::reconcile::{
@@ -43,12 +43,12 @@ pub(super) async fn import(call: &AdminCall<'_>) -> AdminResult<AdminReply> {
     let mut wanted = identity_states(call.control(), &transfer.identities, account)
         .map_err(|refusal| AdminError::of_kind(refusal.kind, &refusal))?;
     let mut stored = call.iam().export(account, KeySecrets::Omitted).await?.states;
-    stored.retain(|entry, _| !wanted.contains_key(entry));
-    let mut result = ImportResult {
-        knows_modes: true,
-        account: Some(account.to_string()),
-        ..ImportResult::default()
+    let held = match call.query.get("hold-back") {
+        Some("true") => new_access(&wanted, &stored),
+        _ => BTreeSet::new(),
     };
+    stored.retain(|entry, _| !wanted.contains_key(entry));
+    let mut result = ImportResult { knows_modes: true, ..ImportResult::default() };
     // A change of this key would lock the mirror out halfway.
     let own_key = ImportedKind::Key.named(call.principal.access_key.as_str());
     stored.remove(&own_key);
@@ -59,7 +59,10 @@ pub(super) async fn import(call: &AdminCall<'_>) -> AdminResult<AdminReply> {
             "it stays as it is, because the mirror signs with it",
         );
     }
+    // A role that is held back is created without its trust, so that policies can name it.
+    wanted.retain(|entry, _| entry.kind == ImportedKind::Role || !held.contains(entry));
     reconciler.put_all(&wanted).await?;
+    wanted.retain(|entry, _| !held.contains(entry));
     reconciler.finish_roles(&wanted).await?;
     report(&reconciler.outcome, &mut result);
     for (entry, state) in &stored {
@@ -70,6 +73,15 @@ pub(super) async fn import(call: &AdminCall<'_>) -> AdminResult<AdminReply> {
         }
     }
     Ok(AdminReply::json(&result))
+}
+
+/// The keys and roles through which no client can act yet. The mirror holds them back while a bucket lacks its policy.
+fn new_access(wanted: &IdentityStates, stored: &IdentityStates) -> BTreeSet<ImportedName> {
+    let is_new = |entry: &&ImportedName| {
+        matches!(entry.kind, ImportedKind::Key | ImportedKind::Role)
+            && stored.get(*entry).is_none_or(IdentityState::is_unfinished_role)
+    };
+    wanted.keys().filter(is_new).cloned().collect()
 }
 
 fn report(outcome: &ReconcileOutcome, result: &mut ImportResult) {

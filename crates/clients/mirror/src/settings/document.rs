@@ -153,6 +153,13 @@ impl SettingDocument {
         }
     }
 
+    /// The statements of a policy.
+    pub(super) fn statements(&self) -> &[Value] {
+        let Self::Json(policy) = self else { return &[] };
+        let all = &policy["Statement"];
+        all.as_array().map_or(std::slice::from_ref(all), Vec::as_slice)
+    }
+
     pub(super) fn to_bytes(&self) -> Bytes {
         const NAMESPACE: &str = r#" xmlns="http://s3.amazonaws.com/doc/2006-03-01/">"#;
         match self {

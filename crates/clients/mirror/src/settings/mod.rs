@@ -7,6 +7,8 @@
 //! without `--delete` write it. A tag of the target's bucket lists the pending settings, so that a run can continue
 //! another. If the tag is lost, the next run names the missing settings and writes none.
 
+mod accounts;
+mod denials;
 mod document;
 mod prepare;
 mod target;
@@ -20,10 +22,13 @@ use futures::StreamExt as _;
 use parking_lot::Mutex;
 use s3_client::Observed;
 
+pub(crate) use self::accounts::AccountMove;
+use self::denials::is_closed;
+pub(crate) use self::denials::unprotected_buckets;
 use self::document::{PENDING_TAG, Setting, SettingDocument};
 use self::target::TargetBucket;
 use self::translation::SettingTranslation;
-use crate::fault::{MirrorResult, retry};
+use crate::fault::{FaultKind, MirrorFault, MirrorResult, retry};
 use crate::plan::settings::{SettingFacts, SettingStep};
 use crate::plan::{Harm, Mandate, Permit};
 use crate::report::{Findings, Severity};
@@ -220,6 +225,10 @@ impl BucketSettings<'_> {
             };
             if outcome == CarryOutcome::Open {
                 open.insert(setting);
+                if setting == Setting::Policy && is_closed(bucket.name, &bucket.read(setting).await?) {
+                    let cause = "it admits only root until it has its policy: mend that in the source and run this again, or set one in the target";
+                    self.note(Severity::Differs, cause);
+                }
             }
             // The source's tags have replaced ours.
             if setting == Setting::Tagging
@@ -275,14 +284,40 @@ impl BucketSettings<'_> {
         Ok(wanted)
     }
 
+    /// The source's setting with the target's account in its ARNs, if it can have any.
+    async fn moved(
+        &self,
+        setting: Setting,
+        source: &Observed<SettingDocument>,
+    ) -> MirrorResult<Option<Observed<SettingDocument>>> {
+        let Observed::Present(document) = source else { return Ok(None) };
+        let has_arns = matches!(setting, Setting::Policy | Setting::Notification)
+            || (setting == Setting::Encryption && !setting.is_default(document));
+        if !has_arns {
+            return Ok(None);
+        }
+        Ok(AccountMove::of(self.job).await?.map(|it| Observed::Present(it.apply(document))))
+    }
+
     async fn carry(
         &mut self,
         bucket: TargetBucket<'_>,
         setting: Setting,
     ) -> MirrorResult<CarryOutcome> {
         let name = setting.name();
-        let Some(source) = self.wanted(setting).await? else { return Ok(CarryOutcome::Settled) };
+        let Some(mut source) = self.wanted(setting).await? else { return Ok(CarryOutcome::Settled) };
         let target = bucket.read(setting).await?;
+        let is_closed = is_closed(bucket.name, &target);
+        // The target's owner loses nothing with a value that a mirror has put there.
+        let mut is_ours = is_closed;
+        if let Some(moved) = self.moved(setting, &source).await? {
+            // Without the identities, a namesake in the target is a stranger. A policy that has moved stays so.
+            let has_moved = is_closed || target == moved;
+            if setting != Setting::Policy || self.job.moves_identities() || has_moved {
+                is_ours |= target == source;
+                source = moved;
+            }
+        }
         let is_default = |side: &Observed<SettingDocument>| matches!(side, Observed::Present(it) if setting.is_default(it));
         // A source with only AES256, or with a lock and no default retention, must not weaken the target's choice.
         if matches!(setting, Setting::Encryption | Setting::ObjectLock)
@@ -300,14 +335,18 @@ impl BucketSettings<'_> {
         let facts = SettingFacts {
             source: &source,
             target: &target,
-            is_pending: was_never_set || self.job.pending_settings.has(bucket.name, setting),
-            has_default: is_default(&target),
+            is_pending: is_ours || was_never_set || self.job.pending_settings.has(bucket.name, setting),
+            has_default: is_ours || is_default(&target),
             is_removable: setting.is_removable(),
         };
         let discards =
             matches!(target, Observed::Present(_)) && !facts.has_default && source != target;
         let mandate = if discards { self.mandate_to_discard().await } else { self.job.mandate() };
-        let written = match facts.decide(&mandate) {
+        let step = match mandate.judge(Harm::None) {
+            Ok(permit) if is_closed && source == Observed::Absent => SettingStep::Remove(permit),
+            _ => facts.decide(&mandate),
+        };
+        let written = match step {
             SettingStep::Equal => return Ok(CarryOutcome::Settled),
             SettingStep::TargetsOwn => {
                 if !facts.has_default {
@@ -338,7 +377,10 @@ impl BucketSettings<'_> {
                 removed.inspect(|()| self.announce(&format!("its setting `{name}` was removed")))
             }
             SettingStep::Put { value, harm, permit } => {
-                let stored = Box::pin(self.put_unblocked(bucket, setting, value, &permit)).await;
+                let stored = match setting {
+                    Setting::Policy => Box::pin(self.put_policy(bucket, value, &permit)).await,
+                    _ => bucket.put(setting, value, &permit).await,
+                };
                 if stored.is_ok() && harm == Harm::Loss {
                     self.announce(&format!("its setting `{name}` was replaced by the source's"));
                 }
@@ -375,21 +417,36 @@ impl BucketSettings<'_> {
         Ok(CarryOutcome::Settled)
     }
 
+    /// Closes the bucket if copied identities need a policy that cannot be set.
+    async fn put_policy(
+        &self,
+        bucket: TargetBucket<'_>,
+        policy: &SettingDocument,
+        permit: &Permit,
+    ) -> MirrorResult<()> {
+        let accounts = AccountMove::of(self.job).await?.filter(|_| self.job.moves_identities());
+        let stored = if accounts.is_some_and(|it| it.names_source(policy)) {
+            let message = "a condition names callers by an id or a pattern that fits only the source: write their ARNs";
+            Err(MirrorFault::new(FaultKind::Impossible, message))
+        } else {
+            self.put_unblocked(bucket, policy, permit).await
+        };
+        if stored.as_ref().is_err_and(|fault| !concerns_all(fault)) {
+            self.close(bucket, permit).await?;
+        }
+        stored
+    }
+
     /// A new bucket refuses public policies. If the source does not, the target's block goes.
     async fn put_unblocked(
         &self,
         bucket: TargetBucket<'_>,
-        setting: Setting,
-        document: &SettingDocument,
+        policy: &SettingDocument,
         permit: &Permit,
     ) -> MirrorResult<()> {
         const BLOCK: Setting = Setting::PublicAccessBlock;
-        let blocked = match bucket.put(setting, document, permit).await {
-            Err(fault)
-                if setting == Setting::Policy && fault.message.contains("BlockPublicPolicy") =>
-            {
-                fault
-            }
+        let blocked = match bucket.put(Setting::Policy, policy, permit).await {
+            Err(fault) if fault.message.contains("BlockPublicPolicy") => fault,
             outcome => return outcome,
         };
         let source_has_none = self.job.source.kind().is_minios()
@@ -400,6 +457,6 @@ impl BucketSettings<'_> {
         let Some(removal) = removal.filter(|_| source_has_none) else { return Err(blocked) };
         bucket.remove(BLOCK, &removal).await?;
         self.announce("it is public, as in the source, so its public access block was removed");
-        bucket.put(setting, document, permit).await
+        bucket.put(Setting::Policy, policy, permit).await
     }
 }

@@ -60,6 +60,7 @@ impl BucketSettings<'_> {
             let pending = Box::pin(self.find_pending(bucket)).await?;
             job.pending_settings.add(bucket.name, pending);
         }
+        Box::pin(self.close_if_new(bucket, &permit)).await?;
         let is_versioned = Box::pin(self.enable(bucket, needs, &permit)).await?;
         if self.copies_settings() && job.pending_settings.of(bucket.name) != known {
             Box::pin(self.begin(bucket, &permit)).await?;
