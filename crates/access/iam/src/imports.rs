@@ -52,7 +52,8 @@ pub struct ImportMark {
     pub source: Option<String>,
     /// Only for [`ImportedKind::Export`]: the time up to which it had that MinIO's changes.
     pub as_of_ms: Option<UnixMillis>,
-    /// Only for a key: slow hashes of the last secrets that a set-up file has replaced, the latest first.
+    /// Only for a key: slow hashes of the last secrets that a set-up file has had or replaced, the latest first. No start
+    /// returns to one of them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub retired_secrets: Vec<String>,
 }

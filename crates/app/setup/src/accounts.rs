@@ -2,13 +2,11 @@
 //! spelled it out would fit one cluster only.
 
 use serde_json::Value;
-use setup_file::{AwsDocument, PolicyDocument};
+use setup_file::{AwsDocument, PolicyDocument, replace_account};
 use types::AccountId;
 
 const OWN: &str = "${account}";
 const ROOT: &str = "${root_account}";
-/// The members whose value may be a bare account number.
-const ACCOUNT_MEMBERS: [&str; 3] = ["AWS", "CanonicalUser", "Condition"];
 
 /// The numbers that the placeholders of one tenant's documents stand for.
 #[derive(Clone, Copy, Debug)]
@@ -27,8 +25,15 @@ impl AccountNumbers {
     }
 
     pub(crate) fn fill_document(self, document: &mut AwsDocument) {
-        for value in document.values_mut() {
-            each_text(value, false, &|text, _| *text = self.fill(text));
+        document.values_mut().for_each(|value| self.fill_value(value));
+    }
+
+    fn fill_value(self, value: &mut Value) {
+        match value {
+            Value::String(text) => *text = self.fill(text),
+            Value::Array(items) => items.iter_mut().for_each(|it| self.fill_value(it)),
+            Value::Object(members) => self.fill_document(members),
+            _ => {}
         }
     }
 
@@ -38,35 +43,9 @@ impl AccountNumbers {
         PolicyDocument::of_text(&tree.to_string())
     }
 
-    /// Replaces a number only where it means an account. The name of a bucket may hold the same digits.
     pub(crate) fn make_portable(self, value: &mut Value) {
-        let placeholder = |number: &str| {
-            let all = [(self.own, OWN), (self.root, ROOT)];
-            all.into_iter().find(|(id, _)| id.to_string() == number).map(|(_, name)| name)
-        };
-        each_text(value, false, &|text, may_be_bare| {
-            let mut fields = Vec::from_iter(text.splitn(6, ':'));
-            let number = match fields.as_mut_slice() {
-                ["arn", _, _, _, number, _] => number,
-                [number] if may_be_bare => number,
-                _ => return,
-            };
-            *number = placeholder(number).unwrap_or(number);
-            *text = fields.join(":");
-        });
-    }
-}
-
-fn each_text(value: &mut Value, may_be_bare: bool, change: &dyn Fn(&mut String, bool)) {
-    match value {
-        Value::String(text) => change(text, may_be_bare),
-        Value::Array(items) => items.iter_mut().for_each(|it| each_text(it, may_be_bare, change)),
-        Value::Object(members) => {
-            for (name, member) in members {
-                each_text(member, may_be_bare || ACCOUNT_MEMBERS.contains(&name.as_str()), change);
-            }
-        }
-        _ => {}
+        replace_account(value, &self.own.to_string(), OWN);
+        replace_account(value, &self.root.to_string(), ROOT);
     }
 }
 

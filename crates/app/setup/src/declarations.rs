@@ -1,72 +1,200 @@
-//! Digests of the tenants, buckets, tables and queues of a file. From them a start knows which ones the file has changed,
-//! and leaves the others as operators have set them since.
+//! Digests of the settings that a file declares for tenants, buckets, tables and queues. From them a start knows which
+//! settings the file has changed, and leaves the others as operators have set them since.
 
 use std::collections::BTreeMap;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use control::setup::{SetupAction, SetupChange};
-use serde::Serialize;
-use serde_json::json;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 use setup_file::{SetupFile, TenantSetup};
 
 use crate::execute::ChangeList;
 use crate::plan::SetupPlan;
 
-/// The digest of each declaration, under that of its tenant, kind and name. No secret goes into them.
-pub(crate) type Declarations = BTreeMap<String, String>;
+/// With this, the history stays within the size of a value.
+const APPLIED_MAX_BYTES: usize = 220_000;
+/// The most digests of one subject. Each `apply` may add some.
+const DIGESTS_MAX: usize = 64;
 
-fn short_digest(value: &impl Serialize) -> String {
-    let hash = digest(&SHA256, json!(value).to_string().as_bytes());
-    types::hex::encode(hash.as_ref()).chars().take(16).collect()
+/// The digest of each setting by its name, under the id of its tenant, bucket, table or queue. No secret goes into them.
+pub(crate) struct Declarations(BTreeMap<String, BTreeMap<String, String>>);
+
+/// The declarations that were applied whole.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct AppliedSettings {
+    /// The digests of each subject with spaces between them, the latest first.
+    applied: BTreeMap<String, String>,
+    /// Set once a subject has found no room. A start then changes none that the record lacks.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_full: bool,
+}
+
+fn short_digest(value: &Value, digits: usize) -> String {
+    let hash = digest(&SHA256, value.to_string().as_bytes());
+    types::hex::encode(hash.as_ref()).chars().take(digits).collect()
 }
 
 fn subject_id(tenant: Option<&str>, kind: &str, name: &str) -> String {
-    short_digest(&(tenant, kind, name))
+    short_digest(&json!([tenant, kind, name]), 16)
 }
 
-pub(crate) fn subject_of(change: &SetupChange) -> String {
+fn subject_of(change: &SetupChange) -> String {
     subject_id(change.tenant.as_deref(), &change.kind, &change.name)
 }
 
-pub(crate) fn declarations_of(file: &SetupFile) -> Declarations {
-    let mut all = Declarations::new();
-    let others = file.tenants.iter().map(|(label, tenant)| (Some(label.as_str()), tenant));
-    for (label, tenant) in others.chain([(None, &file.root)]) {
-        let mut add = |kind: &str, name: &str, digest: String| {
-            all.insert(subject_id(label, kind, name), digest);
-        };
-        let TenantSetup { email, uses_acls, limit, public_access_block, quota, .. } = tenant;
-        let own = (email, uses_acls, limit, public_access_block, quota);
-        add("tenant", label.unwrap_or("root"), short_digest(&own));
-        tenant.buckets.iter().for_each(|(name, it)| add("bucket", name, short_digest(it)));
-        tenant.tables.iter().for_each(|(name, it)| add("table", name, short_digest(it)));
-        tenant.queues.iter().for_each(|(name, it)| add("queue", name, short_digest(it)));
-    }
-    all
+/// The bytes of a member of a JSON object.
+fn entry_len(subject: &str, digests: &str) -> usize {
+    subject.len() + digests.len() + r#""":"","#.len()
 }
 
-/// Drops the changes of each thing that was `applied` as it is `declared` now: only an operator has changed it.
-pub(crate) fn keep_changes_by_hand(
-    plan: &mut SetupPlan,
-    declared: &Declarations,
-    applied: &Declarations,
-) {
-    let mut kept = ChangeList::default();
-    plan.steps.retain(|step| {
-        let subject = subject_of(&step.change);
-        let is_same = declared.get(&subject).is_some_and(|it| applied.get(&subject) == Some(it));
-        let is_kept = is_same && step.change.action == SetupAction::Change;
-        if is_kept {
-            kept.add(&step.change);
+impl Declarations {
+    pub(crate) fn of(file: &SetupFile) -> Self {
+        let mut all = BTreeMap::new();
+        let others = file.tenants.iter().map(|(label, tenant)| (Some(label.as_str()), tenant));
+        for (label, tenant) in others.chain([(None, &file.root)]) {
+            let mut add = |kind: &str, name: &str, settings: Value| {
+                let given = settings.as_object().into_iter().flatten().filter(|it| !it.1.is_null());
+                let digests = given.map(|it| (it.0.clone(), short_digest(&json!(it), 8)));
+                all.insert(subject_id(label, kind, name), digests.collect());
+            };
+            let TenantSetup { email, uses_acls, limit, public_access_block, quota, .. } = tenant;
+            let own = json!({
+                "email": email,
+                "uses_acls": uses_acls,
+                "limit": limit,
+                "public_access_block": public_access_block,
+                "quota": quota,
+            });
+            add("tenant", label.unwrap_or("root"), own);
+            tenant.buckets.iter().for_each(|(name, it)| add("bucket", name, json!(it)));
+            tenant.tables.iter().for_each(|(name, it)| add("table", name, json!(it)));
+            for (name, queue) in &tenant.queues {
+                let mut settings = queue.attributes.clone();
+                settings.insert("Tags".to_owned(), json!(queue.tags));
+                add("queue", name, json!(settings));
+            }
         }
-        !is_kept
-    });
-    for SetupChange { tenant, kind, name, fields, .. } in kept.changes {
-        let of_tenant = tenant.filter(|_| kind != "tenant").map(|it| format!(" of tenant {it}"));
-        plan.kept.push(format!(
-            "{kind} {name}{}: it was changed in the cluster (it differs in: {})",
-            of_tenant.unwrap_or_default(),
-            fields.join(", ")
-        ));
+        Self(all)
+    }
+
+    /// The digests of the declared settings that a change concerns. Its fields name them before any remark in brackets.
+    fn digests_of(&self, change: &SetupChange) -> Vec<&str> {
+        let Some(settings) = self.0.get(&subject_of(change)) else { return Vec::new() };
+        let names = change.fields.iter().filter_map(|field| field.split(" (").next());
+        let words = names.flat_map(str::split_whitespace);
+        words.filter_map(|word| settings.get(word)).map(String::as_str).collect()
+    }
+}
+
+impl AppliedSettings {
+    /// Whether the settings of a change were applied as they are declared now, so that an operator has made the difference.
+    fn is_by_hand(&self, change: &SetupChange, declared: &Declarations) -> bool {
+        if change.action != SetupAction::Change {
+            return false;
+        }
+        let Some(known) = self.applied.get(&subject_of(change)) else { return self.is_full };
+        let digests = declared.digests_of(change);
+        !digests.is_empty() && digests.iter().all(|digest| known.split(' ').any(|it| it == *digest))
+    }
+
+    /// Drops the steps that would undo an operator's change.
+    pub(crate) fn keep_changes_by_hand(&self, plan: &mut SetupPlan, declared: &Declarations) {
+        let mut kept = ChangeList::default();
+        plan.steps.retain(|step| {
+            let is_kept = self.is_by_hand(&step.change, declared);
+            if is_kept {
+                kept.add(&step.change);
+            }
+            !is_kept
+        });
+        for SetupChange { tenant, kind, name, fields, .. } in kept.changes {
+            let of_tenant = tenant.filter(|_| kind != "tenant").map(|it| format!(" of tenant {it}"));
+            plan.kept.push(format!(
+                "{kind} {name}{}: it was changed in the cluster (it differs in: {})",
+                of_tenant.unwrap_or_default(),
+                fields.join(", ")
+            ));
+        }
+    }
+
+    /// Precedes the creation of a subject. After a kill, its missing settings must not pass for an operator's change.
+    pub(crate) fn forget_subject(&mut self, creation: &SetupChange) {
+        self.applied.remove(&subject_of(creation));
+    }
+
+    /// Precedes the changes of a start, so that a later file can return to a former value.
+    pub(crate) fn forget_replaced(&mut self, declared: &Declarations) {
+        for (subject, settings) in &declared.0 {
+            let Some(known) = self.applied.get_mut(subject) else { continue };
+            let staying = known.split(' ').filter(|digest| settings.values().any(|it| it == digest));
+            *known = Vec::from_iter(staying).join(" ");
+        }
+    }
+
+    /// Former digests stay, because an operator's `apply` is a change by hand for the file of the next start.
+    pub(crate) fn add(&mut self, declared: &Declarations) {
+        let mut len: usize = self.applied.iter().map(|it| entry_len(it.0, it.1)).sum();
+        for (subject, settings) in declared.0.iter().filter(|(_, it)| !it.is_empty()) {
+            let known = self.applied.remove(subject);
+            len -= known.as_ref().map_or(0, |it| entry_len(subject, it));
+            let mut digests = Vec::from_iter(settings.values().map(String::as_str));
+            let former = known.iter().flat_map(|it| it.split_whitespace());
+            digests.extend(former.filter(|digest| settings.values().all(|it| it != digest)));
+            digests.truncate(DIGESTS_MAX);
+            let text = digests.join(" ");
+            if len + entry_len(subject, &text) <= APPLIED_MAX_BYTES {
+                len += entry_len(subject, &text);
+                self.applied.insert(subject.clone(), text);
+            } else {
+                self.is_full = true;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn declared(buckets: Value) -> Declarations {
+        Declarations::of(&serde_json::from_value(json!({ "buckets": buckets })).unwrap())
+    }
+
+    fn change(bucket: &str, field: &str) -> SetupChange {
+        SetupChange {
+            action: SetupAction::Change,
+            tenant: None,
+            kind: "bucket".to_owned(),
+            name: bucket.to_owned(),
+            fields: vec![field.to_owned()],
+        }
+    }
+
+    #[test]
+    fn only_a_setting_that_the_file_has_changed_is_set_again() {
+        let file = |tag: &str| declared(json!({ "b": { "tags": { "a": tag }, "policy": {} } }));
+        let mut applied = AppliedSettings::default();
+        applied.add(&file("first"));
+        // This start is killed before it is complete.
+        applied.forget_replaced(&file("second"));
+        for tag in ["first", "second"] {
+            assert!(applied.is_by_hand(&change("b", "no policy"), &file(tag)));
+            assert!(!applied.is_by_hand(&change("b", "tags (not its policy)"), &file(tag)));
+        }
+        applied.add(&file("second"));
+        applied.add(&file("of an operator"));
+        assert!(applied.is_by_hand(&change("b", "tags"), &file("second")));
+    }
+
+    #[test]
+    fn a_full_record_lets_a_start_undo_nothing() {
+        let names = Vec::from_iter((0..8000).map(|number| format!("b{number}")));
+        let file = declared(names.iter().map(|name| (name.clone(), json!({ "cors": {} }))).collect());
+        let mut applied = AppliedSettings::default();
+        applied.add(&file);
+        assert!(json!(applied).to_string().len() < APPLIED_MAX_BYTES + 100);
+        assert!(names.iter().all(|name| applied.is_by_hand(&change(name, "no cors"), &file)));
     }
 }

@@ -155,11 +155,8 @@ impl PlanRun<'_> {
                     StepFailure::new(ErrorKind::Conflict, "its name or number was taken meanwhile")
                 })?;
             }
-            StepAction::SetTenant(settings) => {
-                account::change_settings(&**kv, runtime, writer, id, &|old| {
-                    old.clone_from(settings)
-                })
-                .await?;
+            StepAction::SetTenant(settings, copy) => {
+                account::change_settings(&**kv, runtime, writer, id, &|old| copy(old, settings)).await?;
             }
             StepAction::SetLimits(limits) => {
                 self.control.quotas.change(id, &|old| *old = *limits).await?;

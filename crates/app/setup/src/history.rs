@@ -12,13 +12,14 @@ use kv::{Batch, KvError};
 use serde::{Deserialize, Serialize};
 use setup_file::SetupFile;
 
-use crate::declarations::Declarations;
+use crate::declarations::AppliedSettings;
 use crate::failure::{StepFailure, StepResult};
 
 /// With these, the record stays within the size of a value.
 const FILES_MAX: usize = 1000;
 const TENANTS_MAX: usize = 2500;
-const DECLARATIONS_MAX: usize = 6000;
+const KEPT_SHOWN: usize = 5;
+const KEPT_LINE_MAX_CHARS: usize = 400;
 /// The digest covers the file's secrets, so it is slow to guess, like the hash of a password.
 const ROUNDS: NonZeroU32 = NonZeroU32::new(100_000).expect("not zero");
 
@@ -30,9 +31,19 @@ pub(crate) struct SetupHistory {
     /// The labels of the tenants that existed while a file with them was applied, the oldest first.
     #[serde(default)]
     tenants: Vec<String>,
-    /// Those that were last applied whole.
-    #[serde(default)]
-    pub(crate) applied: Declarations,
+    #[serde(flatten)]
+    pub(crate) settings: AppliedSettings,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    kept: Option<KeptDifferences>,
+}
+
+/// The differences that the last start has left to its file, for the health of each machine that has this file.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct KeptDifferences {
+    digest: String,
+    pub(crate) count: usize,
+    /// The first of them.
+    pub(crate) shown: Vec<String>,
 }
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -121,14 +132,25 @@ impl SetupHistory {
         self.tenants.drain(..excess);
     }
 
-    /// Notes that a file is applied whole. A declaration that finds no room counts as changed at each later start.
-    pub(crate) fn complete(&mut self, digest: &str, declared: &Declarations) {
-        self.reach(digest, FileStage::Complete);
-        for (subject, declaration) in declared {
-            if self.applied.len() < DECLARATIONS_MAX || self.applied.contains_key(subject) {
-                self.applied.insert(subject.clone(), declaration.clone());
-            }
-        }
+    /// Notes the differences that a start has left. Keys come first, because one may still have a leaked secret.
+    pub(crate) fn set_kept(&mut self, digest: &str, kept: &[String]) {
+        let mut lines = Vec::from_iter(kept);
+        lines.sort_by_key(|line| !line.starts_with("key "));
+        let shown = lines.iter().take(KEPT_SHOWN).map(|it| it.chars().take(KEPT_LINE_MAX_CHARS).collect());
+        self.kept = (!kept.is_empty()).then(|| KeptDifferences {
+            digest: digest.to_owned(),
+            count: kept.len(),
+            shown: shown.collect(),
+        });
+    }
+
+    /// Notes that an operator has applied a file, which leaves no difference to it.
+    pub(crate) fn clear_kept(&mut self, digest: &str) {
+        self.kept.take_if(|kept| kept.digest == digest);
+    }
+
+    pub(crate) fn kept(&self, digest: &str) -> Option<&KeptDifferences> {
+        self.kept.as_ref().filter(|kept| kept.digest == digest)
     }
 
     pub(crate) fn has_tenant(&self, label: &str) -> bool {

@@ -42,9 +42,12 @@ pub(crate) enum StepPhase {
     Indexes,
 }
 
+pub(crate) type CopySetting = fn(&mut TenantSettings, &TenantSettings);
+
 pub(crate) enum StepAction {
     CreateTenant(Option<TenantName>, TenantSettings),
-    SetTenant(TenantSettings),
+    /// The function copies one setting from the wanted ones into the stored ones.
+    SetTenant(TenantSettings, CopySetting),
     SetLimits(TenantLimits),
     CreateKmsKey(bucket_keys::KeyName),
     SetBucketQuota(BucketName, Quota),
@@ -185,7 +188,8 @@ impl<'a> SetupPlanner<'a> {
         }
     }
 
-    /// Adds a step that creates `subject`, or changes its `field`.
+    /// Adds a step that creates `subject`, or changes its `field`. That names the setting as the file does, and may end
+    /// with a remark in brackets.
     pub(crate) fn add(
         &mut self,
         phase: StepPhase,

@@ -23,10 +23,11 @@ use crate::failure::{StepFailure, StepResult, unless_code};
 use crate::identities::{plain_values, texts};
 use crate::plan::{FileTenant, PlanSubject, SetupPlanner, StepAction, StepPhase};
 
-const POLICY: &str = "Policy";
-const REDRIVE: &str = "RedrivePolicy";
+pub(crate) const POLICY: &str = "Policy";
+pub(crate) const REDRIVE: &str = "RedrivePolicy";
+pub(crate) const REDRIVE_ALLOW: &str = "RedriveAllowPolicy";
 /// The attributes that `--prune` removes if the file lacks them.
-const PRUNED: [&str; 3] = [POLICY, REDRIVE, "RedriveAllowPolicy"];
+const PRUNED: [&str; 3] = [POLICY, REDRIVE, REDRIVE_ALLOW];
 
 /// Each queue that a tenant has after the run, with the text of its policy.
 pub(crate) type QueuePolicies = BTreeMap<String, Option<String>>;
@@ -246,17 +247,13 @@ impl SetupPlanner<'_> {
             let input = json!({ "QueueName": subject.name, "Attributes": changed, "tags": tags });
             return send(StepPhase::Queues, "", "CreateQueue", input);
         }
-        if !changed.is_empty() {
-            let mut fields = Vec::from_iter(changed.keys().copied()).join(", ");
-            if settings.retention_s < queue.stored.retention_s {
-                fields += " (the shorter retention deletes older messages)";
-            }
-            send(
-                StepPhase::Queues,
-                &fields,
-                "SetQueueAttributes",
-                json!({ "QueueUrl": url, "Attributes": changed }),
-            );
+        // Each has its own step, because a start may keep some of them.
+        for (name, text) in changed {
+            let is_shorter =
+                name == "MessageRetentionPeriod" && settings.retention_s < queue.stored.retention_s;
+            let remark = if is_shorter { " (the shorter retention deletes older messages)" } else { "" };
+            let input = json!({ "QueueUrl": url, "Attributes": { name: text } });
+            send(StepPhase::Queues, &format!("{name}{remark}"), "SetQueueAttributes", input);
         }
         let stored = &queue.stored.tags;
         let removed = Vec::from_iter(stored.keys().filter(|key| !tags.contains_key(*key)));

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use control::setup::{ApplySetup, ExportScope, SetupError, SetupExport, SetupReport, SetupService};
+use control::setup::{ApplySetup, ExportScope, SetupAction, SetupError, SetupExport, SetupReport, SetupService};
 use control::{Control, OperationError as _};
 use iam::reconcile::{ConflictRule, IdentityStates};
 use runtime::Backoff;
 use setup_file::{LoadedSetup, TenantSetup};
 use types::{AccountId, ErrorKind};
 
-use crate::declarations::{declarations_of, keep_changes_by_hand, subject_of};
+use crate::declarations::Declarations;
 use crate::execute::{ChangeList, PlanRun};
 use crate::faces::OperatorFaces;
 use crate::failure::{StepFailure, StepResult};
@@ -49,7 +49,7 @@ struct FileRun<'a> {
     control: &'a Control,
     setup: &'a LoadedSetup,
     cause: RunCause,
-    digest: String,
+    digest: &'a str,
     done: ChangeList,
     /// The number of changes in the last plan.
     remaining: usize,
@@ -121,10 +121,10 @@ impl ClusterSetup {
         &self,
         control: &Control,
         setup: &LoadedSetup,
+        digest: &str,
         cause: RunCause,
     ) -> Result<RunEnd, SetupError> {
         let _turn = self.turn.lock().await;
-        let digest = digest_of(control, &setup.file).map_err(unread)?;
         let mut run = FileRun {
             control,
             setup,
@@ -160,8 +160,7 @@ impl ClusterSetup {
     }
 
     async fn attempt(&self, run: &mut FileRun<'_>) -> Result<RunEnd, SetupError> {
-        let FileRun { control, setup, cause, .. } = *run;
-        let digest = run.digest.as_str();
+        let FileRun { control, setup, cause, digest, .. } = *run;
         let is_start = matches!(cause, RunCause::Start);
         if is_start {
             let seen = SetupHistory::change(control, &|it| it.reach(digest, FileStage::Seen)).await;
@@ -171,11 +170,11 @@ impl ClusterSetup {
             }
         }
         let mut plan = self.plan(control, setup, cause.terms()).await?;
-        let declared = declarations_of(&setup.file);
+        let declared = Declarations::of(&setup.file);
         if is_start {
             // Read after the plan: a run drops a declaration before its first step, so no half-made bucket is kept.
             let history = SetupHistory::read(control).await.map_err(unread)?;
-            keep_changes_by_hand(&mut plan, &declared, &history.applied);
+            history.settings.keep_changes_by_hand(&mut plan, &declared);
         }
         run.remaining = plan.changes().count();
         let renews = !is_start && run.remaining > 0;
@@ -190,8 +189,11 @@ impl ClusterSetup {
         let executed = async {
             let begin = |history: &mut SetupHistory| {
                 if !is_start || history.duty(digest) == StartDuty::Apply {
-                    for step in &plan.steps {
-                        history.applied.remove(&subject_of(&step.change));
+                    for step in plan.steps.iter().filter(|it| it.change.action == SetupAction::Create) {
+                        history.settings.forget_subject(&step.change);
+                    }
+                    if is_start {
+                        history.settings.forget_replaced(&declared);
                     }
                 }
                 history.reach(digest, FileStage::Begun);
@@ -203,7 +205,16 @@ impl ClusterSetup {
             SetupHistory::change(control, &begin).await?;
             execution.execute(&plan).await?;
             execution.step = "the note that it is applied".to_owned();
-            SetupHistory::change(control, &|it| it.complete(digest, &declared)).await
+            let complete = |history: &mut SetupHistory| {
+                if !is_start {
+                    history.clear_kept(digest);
+                } else if history.duty(digest) == StartDuty::Apply {
+                    history.set_kept(digest, &plan.kept);
+                }
+                history.reach(digest, FileStage::Complete);
+                history.settings.add(&declared);
+            };
+            SetupHistory::change(control, &complete).await
         };
         if let Err(failure) = Box::pin(executed).await {
             let step = format!("{}: {}", setup.lines.name, execution.step);
@@ -234,7 +245,8 @@ impl SetupService for ClusterSetup {
             plan.changes().for_each(|change| list.add(change));
             return Ok(SetupReport { changes: list.changes, kept: plan.kept });
         }
-        match self.run(control, &request.setup, cause).await? {
+        let digest = digest_of(control, &request.setup.file).map_err(unread)?;
+        match self.run(control, &request.setup, &digest, cause).await? {
             RunEnd::Applied(report) => Ok(report),
             RunEnd::Skipped(_) => {
                 Err(unread(StepFailure::new(ErrorKind::Internal, "an operator's file was skipped")))

@@ -10,15 +10,13 @@ use parking_lot::Mutex;
 use runtime::{BlockingPool, Progress, Worker};
 use setup_file::LoadedSetup;
 
-use crate::history::StartDuty;
+use crate::history::{SetupHistory, StartDuty, digest_of};
 use crate::service::{ClusterSetup, RunCause, RunEnd};
 
 /// The file or a secret may lie on a mount that hangs.
 const READ_WAIT: Duration = Duration::from_secs(20);
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
 const REST: Duration = Duration::from_secs(24 * 3600);
-/// Health names at most so many identities that stay different.
-const KEPT_SHOWN: usize = 5;
 
 /// The last result, for health.
 #[derive(Clone, Default)]
@@ -33,10 +31,11 @@ struct StartFile {
     state: RetryState,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
 enum RetryState {
     JustFailed,
     Due,
+    /// The cluster differs from the file of this digest, until an operator applies it.
+    Differing(String),
     Settled,
 }
 
@@ -51,34 +50,62 @@ pub async fn apply_at_start(
     health.add_check(findings.clone());
     let reader = BlockingPool::new(control.runtime.clock.clone(), 1);
     let workers = control.workers.clone();
-    let file = StartFile { path, setup, control, reader, findings, state: RetryState::JustFailed };
-    if !Box::pin(file.try_once()).await {
+    let mut file = StartFile { path, setup, control, reader, findings, state: RetryState::Due };
+    file.state = Box::pin(file.try_once()).await;
+    if !matches!(file.state, RetryState::Settled) {
         workers.start(file);
     }
 }
 
 impl StartFile {
-    /// Returns whether the file needs no further attempt.
-    async fn try_once(&self) -> bool {
-        let mut found = Findings::default();
-        match self.apply().await {
-            Ok(notes) => found.notes = notes,
-            Err(cause) => {
-                let cause = cause.replacen("\n  ", ": ", 1).replace("\n  ", "; ");
-                let problem = "this machine's set-up file is not applied, and is tried again";
-                found.problems.push(format!("{problem}: {cause}"));
+    async fn try_once(&self) -> RetryState {
+        let attempt = async { self.show_differences(self.apply().await?).await };
+        Box::pin(attempt).await.unwrap_or_else(|cause| {
+            let cause = cause.replacen("\n  ", ": ", 1).replace("\n  ", "; ");
+            let problem =
+                format!("this machine's set-up file is not applied, and is tried again: {cause}");
+            let mut findings = self.findings.0.lock();
+            if !findings.problems.contains(&problem) {
+                tracing::error!("{problem}");
             }
-        }
-        let mut findings = self.findings.0.lock();
-        for problem in found.problems.iter().filter(|it| !findings.problems.contains(it)) {
-            tracing::error!("{problem}");
-        }
-        *findings = found;
-        findings.problems.is_empty()
+            findings.problems = vec![problem];
+            RetryState::JustFailed
+        })
     }
 
-    /// Returns the notes for health.
-    async fn apply(&self) -> Result<Vec<String>, String> {
+    /// The notes come from the history, so each machine has them, also after a restart.
+    async fn show_differences(&self, digest: String) -> Result<RetryState, String> {
+        let history = SetupHistory::read(&self.control).await.map_err(|failure| failure.message)?;
+        let name = self.path.display();
+        let mut notes = Vec::new();
+        if let Some(kept) = history.kept(&digest) {
+            notes.push(format!(
+                "the start kept {} differences to its set-up file ({}); `undercroft apply {name}` applies it all the same",
+                kept.count,
+                kept.shown.join("; ")
+            ));
+        }
+        notes.extend(self.reason_to_skip(history.duty(&digest)));
+        let state = if notes.is_empty() { RetryState::Settled } else { RetryState::Differing(digest) };
+        *self.findings.0.lock() = Findings { notes, ..Findings::default() };
+        Ok(state)
+    }
+
+    fn reason_to_skip(&self, duty: StartDuty) -> Option<String> {
+        let cause = match duty {
+            StartDuty::Apply | StartDuty::Done => return None,
+            StartDuty::Outdated => "another file was applied after it",
+            StartDuty::Overtaken => "it was never applied whole, and a later file has taken its place",
+        };
+        let name = self.path.display();
+        Some(format!(
+            "the set-up file {name} is skipped, because {cause}; to return to it, change its `revision` \
+             or run `undercroft apply {name}`"
+        ))
+    }
+
+    /// Returns the file's digest.
+    async fn apply(&self) -> Result<String, String> {
         let control = &*self.control;
         let name = self.path.display();
         let path = self.path.clone();
@@ -87,44 +114,23 @@ impl StartFile {
             runtime::timeout(&*control.runtime.clock, READ_WAIT, read).await.and_then(Result::ok);
         let read = read.ok_or_else(|| format!("{name} or one of its secrets does not answer"))?;
         let loaded = read.map_err(|refusal| refusal.to_string())?;
-        let end = Box::pin(self.setup.run(control, &loaded, RunCause::Start)).await;
+        let digest = digest_of(control, &loaded.file).map_err(|failure| failure.message)?;
+        let end = Box::pin(self.setup.run(control, &loaded, &digest, RunCause::Start)).await;
         let end = end.map_err(|error| error.to_string())?;
         // Another machine may have made the file's keys a moment ago.
         control.keyring.access_keys.load().await.map_err(|error| error.to_string())?;
-        let remedy = format!("`undercroft apply {name}` applies it all the same");
-        let mut notes = Vec::new();
         match end {
             RunEnd::Applied(report) => {
                 report.changes.iter().for_each(|change| tracing::info!("set-up: {change}"));
                 tracing::info!(changes = report.changes.len(), "the set-up file {name} is applied");
                 report.kept.iter().for_each(|kept| tracing::warn!("set-up: kept {kept}"));
-                if !report.kept.is_empty() {
-                    let shown =
-                        Vec::from_iter(report.kept.iter().take(KEPT_SHOWN).map(String::as_str))
-                            .join("; ");
-                    let count = report.kept.len();
-                    notes.push(format!(
-                        "the start kept {count} differences to its set-up file ({shown}); {remedy}"
-                    ));
-                }
             }
-            RunEnd::Skipped(StartDuty::Done | StartDuty::Apply) => {
-                tracing::info!("the set-up file {name} was applied before");
-            }
-            RunEnd::Skipped(duty @ (StartDuty::Outdated | StartDuty::Overtaken)) => {
-                let cause = match duty {
-                    StartDuty::Outdated => "another file was applied after it",
-                    _ => "it was never applied whole, and a later file has taken its place",
-                };
-                let note = format!(
-                    "the set-up file {name} is skipped, because {cause}; to return to it, change its `revision` \
-                     or run `undercroft apply {name}`"
-                );
-                tracing::warn!("{note}");
-                notes.push(note);
-            }
+            RunEnd::Skipped(duty) => match self.reason_to_skip(duty) {
+                Some(reason) => tracing::warn!("{reason}"),
+                None => tracing::info!("the set-up file {name} was applied before"),
+            },
         }
-        Ok(notes)
+        Ok(digest)
     }
 }
 
@@ -142,7 +148,7 @@ impl Worker for StartFile {
     }
 
     fn about(&self) -> &'static str {
-        "Reads the set-up file again until it can be applied."
+        "Reads the set-up file again until it can be applied, and renews its notes in health."
     }
 
     fn is_local(&self) -> bool {
@@ -150,11 +156,16 @@ impl Worker for StartFile {
     }
 
     async fn step(&mut self) -> Result<Progress, String> {
-        self.state = match self.state {
-            RetryState::Due if self.try_once().await => RetryState::Settled,
-            RetryState::JustFailed | RetryState::Due => RetryState::Due,
+        self.state = match &self.state {
+            RetryState::JustFailed => RetryState::Due,
+            RetryState::Due => match self.try_once().await {
+                RetryState::JustFailed => RetryState::Due,
+                state => state,
+            },
+            RetryState::Differing(digest) => self.show_differences(digest.clone()).await?,
             RetryState::Settled => RetryState::Settled,
         };
-        Ok(Progress::Idle(if self.state == RetryState::Settled { REST } else { RETRY_PAUSE }))
+        let is_settled = matches!(self.state, RetryState::Settled);
+        Ok(Progress::Idle(if is_settled { REST } else { RETRY_PAUSE }))
     }
 }

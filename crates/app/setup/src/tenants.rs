@@ -17,7 +17,15 @@ use crate::accounts::AccountNumbers;
 use crate::buckets::documents::PUBLIC_ACCESS_BLOCK;
 use crate::failure::StepResult;
 use crate::history::SetupHistory;
-use crate::plan::{FileTenant, SetupPlanner, StepAction, StepPhase};
+use crate::plan::{CopySetting, FileTenant, SetupPlanner, StepAction, StepPhase};
+
+/// Each has its own step, because a start may keep some of them.
+const SETTINGS: [(&str, CopySetting); 4] = [
+    ("limit", |to, from| to.limit.clone_from(&from.limit)),
+    ("public_access_block", |to, from| to.public_access_block = from.public_access_block),
+    ("uses_acls", |to, from| to.uses_acls = from.uses_acls),
+    ("email", |to, from| to.email.clone_from(&from.email)),
+];
 
 /// The account that a tenant of the file stands for.
 struct FoundTenant {
@@ -161,25 +169,16 @@ impl SetupPlanner<'_> {
                 "",
                 StepAction::CreateTenant(found.name, wanted),
             ),
-            Some(stored) if stored != wanted => {
-                let fields = [
-                    ("email", stored.email != wanted.email),
-                    ("uses_acls", stored.uses_acls != wanted.uses_acls),
-                    ("limit", stored.limit != wanted.limit),
-                    (
-                        "public_access_block",
-                        stored.public_access_block != wanted.public_access_block,
-                    ),
-                ];
-                let fields = Vec::from_iter(fields.iter().filter(|it| it.1).map(|it| it.0));
-                self.add(
-                    StepPhase::Tenants,
-                    &subject,
-                    &fields.join(", "),
-                    StepAction::SetTenant(wanted),
-                );
+            Some(stored) => {
+                for (field, copy) in SETTINGS {
+                    let mut changed = stored.clone();
+                    copy(&mut changed, &wanted);
+                    if changed != stored {
+                        let action = StepAction::SetTenant(wanted.clone(), copy);
+                        self.add(StepPhase::Tenants, &subject, field, action);
+                    }
+                }
             }
-            Some(_) => {}
         }
         if let Some(quota) = &tenant.setup.quota
             && let Some(limits) = self.accept(&tenant.path.join("quota"), limits_of(quota))

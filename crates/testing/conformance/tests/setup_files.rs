@@ -17,6 +17,12 @@ fn a_start_applies_its_file_and_revives_nothing() {
 }
 
 #[test]
+fn a_rollback_keeps_the_set_up_and_the_next_upgrade_revives_no_key() {
+    soak::needs!(Python);
+    run("Rollbacks");
+}
+
+#[test]
 fn three_machines_apply_one_file_although_one_is_killed() {
     soak::needs!(Python);
     run("ThreeMachines");

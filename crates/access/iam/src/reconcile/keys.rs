@@ -7,15 +7,16 @@ use aws_lc_rs::pbkdf2::{self, PBKDF2_HMAC_SHA256};
 use serde_json::json;
 use tenancy::Secret;
 use tenancy::access_keys::{KeySettings, Listed};
-use types::AccessKeyId;
+use types::{AccessKeyId, AccountId};
 
 use super::digest_of;
 use super::state::{KeyState, is_same_option};
 use crate::transaction::Transaction;
-use crate::{EntityKind, IamResult};
+use crate::{EntityKind, IamResult, ImportMark};
 
 /// A replaced secret may still be in use elsewhere, so its hash is slow to guess.
 const RETIRED_ROUNDS: NonZeroU32 = NonZeroU32::new(20_000).expect("not zero");
+const RETIRED_SECRETS_MAX: usize = 16;
 
 /// A key of the tenant.
 pub(super) struct StoredKey {
@@ -30,9 +31,17 @@ pub(super) fn fingerprint(key: &Listed) -> String {
     digest_of(&json!([key.generation, key.is_disabled]))
 }
 
-/// An entry of [`crate::ImportMark::retired_secrets`].
-pub(super) fn retired_hash(key: &Listed, secret: &Secret) -> String {
-    let salt = format!("{}/{}", key.account, key.id);
+/// Adds a secret to [`ImportMark::retired_secrets`].
+pub(super) fn retire(mark: &mut ImportMark, account: AccountId, id: &str, secret: &Secret) {
+    let hash = retired_hash(account, id, secret);
+    if !mark.retired_secrets.contains(&hash) {
+        mark.retired_secrets.insert(0, hash);
+        mark.retired_secrets.truncate(RETIRED_SECRETS_MAX);
+    }
+}
+
+fn retired_hash(account: AccountId, id: &str, secret: &Secret) -> String {
+    let salt = format!("{account}/{id}");
     let mut hash = [0; 16];
     runtime::off_the_runtime(|| {
         let secret = secret.expose().as_bytes();
@@ -44,13 +53,13 @@ pub(super) fn retired_hash(key: &Listed, secret: &Secret) -> String {
 impl StoredKey {
     /// The names of the fields that differ. A setting that `wanted` leaves open never does.
     pub(super) fn differences(&self, wanted: &KeyState) -> Vec<&'static str> {
-        let KeySettings { label, is_disabled, policy, expires_at, .. } = &wanted.settings;
+        let KeySettings { secret, label, is_disabled, policy, expires_at } = &wanted.settings;
         let limits = &self.listed.limits;
         let is_own_policy =
             |it: &Option<String>| is_same_option(it.as_deref(), limits.policy.as_deref());
         let fields = [
             ("user", self.user == wanted.user),
-            ("secret", self.replaced_secret.is_none()),
+            ("secret", secret.is_none() || self.replaced_secret.is_none()),
             ("label", label.as_ref().is_none_or(|it| *it == self.listed.label)),
             ("disabled", is_disabled.is_none_or(|it| it == self.listed.is_disabled)),
             ("policy", policy.as_ref().is_none_or(is_own_policy)),
@@ -62,9 +71,32 @@ impl StoredKey {
     /// Whether the wanted state would enable the key, or give it a secret that it had before.
     pub(super) fn would_revive(&self, wanted: &KeySettings, retired: &[String]) -> bool {
         let may_return = self.replaced_secret.is_some() && !retired.is_empty();
-        let is_retired = |secret: &Secret| retired.contains(&retired_hash(&self.listed, secret));
         (self.listed.is_disabled && wanted.is_disabled == Some(false))
-            || (may_return && wanted.secret.as_ref().is_some_and(is_retired))
+            || (may_return && wanted.secret.as_ref().is_some_and(|it| self.is_retired(it, retired)))
+    }
+
+    fn is_retired(&self, secret: &Secret, retired: &[String]) -> bool {
+        retired.contains(&retired_hash(self.listed.account, self.listed.id.as_str(), secret))
+    }
+
+    /// The settings of `wanted` that only take access away; the others are left open.
+    ///
+    /// A secret is among them only if it is known to be new: a file has had another one before, or the key is still as
+    /// the server has drawn it. Else it may be the very secret that an operator has replaced.
+    pub(super) fn revocation(&self, wanted: &KeyState, retired: &[String]) -> KeyState {
+        let KeySettings { secret, is_disabled, policy, expires_at, .. } = wanted.settings.clone();
+        let limits = &self.listed.limits;
+        let knows_past = !retired.is_empty() || self.listed.generation.is_none();
+        let may_rotate = self.replaced_secret.is_some() && self.user == wanted.user && knows_past;
+        let expiry = expires_at.flatten();
+        let settings = KeySettings {
+            secret: secret.filter(|it| may_rotate && !self.is_retired(it, retired)),
+            label: None,
+            is_disabled: is_disabled.filter(|is_disabled| *is_disabled),
+            policy: policy.filter(|_| limits.policy.is_none()),
+            expires_at: expiry.filter(|new| limits.expires_at_ms.is_none_or(|old| *new < old)).map(Some),
+        };
+        KeyState { user: self.user.clone(), settings }
     }
 }
 

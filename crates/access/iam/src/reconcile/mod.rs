@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use serde_json::Value;
-use tenancy::access_keys::{AccessKeyError, KeySettings};
+use tenancy::access_keys::AccessKeyError;
 use tenancy::formats;
 use types::ErrorKind;
 
@@ -25,6 +25,7 @@ use self::keys::StoredKey;
 pub use self::merge::ConflictRule;
 use self::merge::{EntryStep, KeepReason, StoredEntry};
 pub use self::source::ImportSource;
+use self::state::TRUSTS_NONE;
 pub use self::state::{
     EntityState, IdentityState, IdentityStates, KeyState, PolicyName, is_same_policy,
 };
@@ -36,8 +37,6 @@ use crate::{
 
 /// The most marks of a tenant. They outlive their identities, so no quota of IAM bounds them.
 const MARKS_MAX: usize = 200_000;
-const RETIRED_SECRETS_MAX: usize = 16;
-const TRUSTS_NONE: &str = r#"{"Version":"2012-10-17","Statement":[{"Effect":"Deny","Principal":{"AWS":"*"},"Action":"sts:AssumeRole"}]}"#;
 
 /// The terms of a run.
 #[derive(Clone, Debug)]
@@ -100,19 +99,23 @@ struct KeptEntry<'a> {
 }
 
 impl FoundEntry {
-    /// Its own state, but disabled, if it is enabled and `wanted` is not.
-    fn disabled_like(&self, wanted: &IdentityState) -> Option<IdentityState> {
+    /// Its own state with those changes of `wanted` that only take access away, and the names of their fields.
+    fn revocation(
+        &self,
+        wanted: &IdentityState,
+        mark: &ImportMark,
+    ) -> Option<(IdentityState, Vec<&'static str>)> {
         match (self, wanted) {
             (Self::Entity(_, Some(stored)), IdentityState::Entity(wanted))
                 if wanted.is_disabled && !stored.state.is_disabled =>
             {
-                Some(EntityState { is_disabled: true, ..stored.state.clone() }.into())
+                let disabled = EntityState { is_disabled: true, ..stored.state.clone() };
+                Some((disabled.into(), vec!["disabled"]))
             }
-            (Self::Key(Some(stored)), IdentityState::Key(wanted))
-                if wanted.settings.is_disabled == Some(true) && !stored.listed.is_disabled =>
-            {
-                let settings = KeySettings { is_disabled: Some(true), ..KeySettings::default() };
-                Some(IdentityState::Key(KeyState { user: stored.user.clone(), settings }))
+            (Self::Key(Some(stored)), IdentityState::Key(wanted)) => {
+                let state = stored.revocation(wanted, &mark.retired_secrets);
+                let fields = stored.differences(&state);
+                (!fields.is_empty()).then_some((IdentityState::Key(state), fields))
             }
             _ => None,
         }
@@ -408,12 +411,13 @@ impl IdentityReconciler {
                 mark.source = source.id();
             }
         }
+        self.remember_secret(entry, state, &mut mark);
         tx.stage_import_mark(entry, &mark).await?;
         result.mark = Some(mark);
         Ok(tx.commit().await?.map(|()| result))
     }
 
-    /// Leaves an entry different from a file, but disables it if the file does. It also gets a mark, so that no later
+    /// Leaves an entry different from a file, except for what the file revokes. It also gets a mark, so that no later
     /// start creates it again after its removal.
     async fn keep_against_file(
         &self,
@@ -424,26 +428,44 @@ impl IdentityReconciler {
         old_mark: Option<ImportMark>,
     ) -> IamResult<Option<EntryResult>> {
         let mut result = EntryResult::default();
-        let disabled = found.disabled_like(wanted);
-        if disabled.is_some() {
-            differences.retain(|field| *field != "disabled");
-            result.change = Some(EntryChange::Changed(vec!["disabled"]));
+        let mut mark = old_mark.clone().unwrap_or_else(|| self.blank_mark());
+        if let Some((state, fields)) = found.revocation(wanted, &mark) {
+            if let IdentityState::Key(key) = &state {
+                chosen_keys::validate(&entry.name, &key.settings)?;
+            }
+            if !self.terms.is_dry {
+                // The mark keeps its fingerprint, so the change that was made here stays known.
+                let fingerprint = mark.fingerprint.clone();
+                Box::pin(self.stage(&mut tx, entry, &state, found, &mut mark)).await?;
+                mark.fingerprint = fingerprint;
+            }
+            differences.retain(|field| !fields.contains(field));
+            result.change = Some(EntryChange::Changed(fields));
         }
         if !differences.is_empty() {
             result.kept = Some(format!("{reason} (it differs in: {})", differences.join(", ")));
         }
-        if self.terms.is_dry || (old_mark.is_some() && disabled.is_none()) {
+        if self.terms.is_dry {
             return Ok(Some(result));
         }
-        if let Some(state) = &disabled {
-            // The mark keeps its fingerprint, so the change that was made here stays known.
-            let mut unused = ImportMark::default();
-            Box::pin(self.stage(&mut tx, entry, state, found, &mut unused)).await?;
+        self.remember_secret(entry, wanted, &mut mark);
+        if result.change.is_none() && old_mark.as_ref() == Some(&mark) {
+            return Ok(Some(result));
         }
-        let mark = old_mark.unwrap_or_else(|| self.blank_mark());
         tx.stage_import_mark(entry, &mark).await?;
         result.mark = Some(mark);
         Ok(tx.commit().await?.map(|()| result))
+    }
+
+    /// Notes the secret that a file has for a key. A later start can then tell a new secret from this one, which an
+    /// operator may have replaced.
+    fn remember_secret(&self, entry: &ImportedName, state: &IdentityState, mark: &mut ImportMark) {
+        if let IdentityState::Key(key) = state
+            && let Some(secret) = &key.settings.secret
+            && self.terms.source.is_file()
+        {
+            keys::retire(mark, self.actor.account(), &entry.name, secret);
+        }
     }
 
     /// Says that the source has met an entry, in a state that no stored one equals.
@@ -619,11 +641,10 @@ impl IdentityReconciler {
                 let listed = tx.staged_key.as_ref().map(|staged| &staged.listed);
                 // Only a concurrent change leaves nothing to stage, and the commit then conflicts.
                 mark.fingerprint = listed.map(keys::fingerprint);
-                if let Some(StoredKey { listed, replaced_secret: Some(secret), .. }) = stored
+                if let Some(StoredKey { replaced_secret: Some(secret), .. }) = stored
                     && self.terms.source.is_file()
                 {
-                    mark.retired_secrets.insert(0, keys::retired_hash(listed, secret));
-                    mark.retired_secrets.truncate(RETIRED_SECRETS_MAX);
+                    keys::retire(mark, self.actor.account(), &entry.name, secret);
                 }
             }
             _ => return Err(mismatch(entry)),

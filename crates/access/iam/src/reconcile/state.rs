@@ -74,6 +74,8 @@ pub struct EntityState {
 }
 
 pub(super) const DEFAULT_SESSION_SECONDS: u32 = 3600;
+/// The trust of a role between its creation and the end of a run.
+pub(super) const TRUSTS_NONE: &str = r#"{"Version":"2012-10-17","Statement":[{"Effect":"Deny","Principal":{"AWS":"*"},"Action":"sts:AssumeRole"}]}"#;
 
 /// Whether two policies differ at most in their white space and in the order of their members.
 pub fn is_same_policy(one: &str, other: &str) -> bool {
@@ -102,6 +104,11 @@ impl From<EntityState> for IdentityState {
 }
 
 impl IdentityState {
+    /// Whether it is a role that a run has created and not yet given its trust.
+    pub fn is_unfinished_role(&self) -> bool {
+        matches!(self, Self::Entity(role) if role.document.as_deref() == Some(TRUSTS_NONE))
+    }
+
     /// The entries from which this one takes its rights.
     pub fn needs(&self) -> Vec<ImportedName> {
         let entity = match self {

@@ -76,6 +76,13 @@ impl FileBucket<'_> {
         }
     }
 
+    /// The stored notification, unless the run changes or removes it.
+    fn staying_notification(&self, prunes: bool) -> Option<&AwsDocument> {
+        let stored = self.stored.documents.get(NOTIFICATION.field)?;
+        let is_same = |wanted: &AwsDocument| NOTIFICATION.read(wanted) == NOTIFICATION.read(stored);
+        self.wanted.get(NOTIFICATION.field).map_or(!prunes, is_same).then_some(stored)
+    }
+
     fn put(&self, kind: &SettingKind, document: &AwsDocument) -> StepResult<StepAction> {
         let xml = kind.to_xml(document).map_err(StepFailure::internal)?;
         let minimum = document.get(MINIMUM_MEMBER).and_then(Value::as_str);
@@ -121,16 +128,32 @@ impl SetupPlanner<'_> {
                 }
             }
             self.bucket_quota(&bucket);
-            self.check_stored_events(&bucket, queues);
+            if let Some(notification) = bucket.staying_notification(self.terms.prunes) {
+                self.check_events(tenant, &bucket.name, notification, queues);
+            }
         }
-        if self.terms.prunes {
-            let stored = stored::names(self.control, tenant.account()).await?;
-            let names = stored.iter().map(BucketName::as_str);
-            self.keep_data(
-                tenant,
-                "bucket",
-                names.filter(|it| !tenant.setup.buckets.contains_key(*it)),
-            );
+        self.undeclared_buckets(tenant, queues).await
+    }
+
+    async fn undeclared_buckets(
+        &mut self,
+        tenant: &FileTenant<'_>,
+        queues: &QueuePolicies,
+    ) -> StepResult<()> {
+        let account = tenant.account();
+        let has_new_policy = self.new_queue_policies.iter().any(|(owner, _)| *owner == account);
+        if !self.terms.prunes && !has_new_policy {
+            return Ok(());
+        }
+        let mut names = stored::names(self.control, account).await?;
+        names.retain(|name| !tenant.setup.buckets.contains_key(name.as_str()));
+        self.keep_data(tenant, "bucket", names.iter().map(BucketName::as_str));
+        if has_new_policy {
+            for name in &names {
+                if let Some(notification) = stored::notification(self.faces, account, name).await? {
+                    self.check_events(tenant, name, &notification, queues);
+                }
+            }
         }
         Ok(())
     }
@@ -352,26 +375,25 @@ impl SetupPlanner<'_> {
     }
 
     /// Refuses a queue's new policy that would cut off the events of a notification that stays.
-    fn check_stored_events(&mut self, bucket: &FileBucket<'_>, queues: &QueuePolicies) {
-        let read = |documents: &BTreeMap<&'static str, AwsDocument>| {
-            documents.get(NOTIFICATION.field).map(|it| NOTIFICATION.read(it))
-        };
-        let stored = read(&bucket.stored.documents);
-        let stays = read(&bucket.wanted).map_or(!self.terms.prunes, |it| Some(it) == stored);
-        let Some(Ok(Some(BucketSetting::Notification(rules)))) = stored.filter(|_| stays) else {
+    fn check_events(
+        &mut self,
+        tenant: &FileTenant<'_>,
+        bucket: &BucketName,
+        notification: &AwsDocument,
+        queues: &QueuePolicies,
+    ) {
+        let Ok(Some(BucketSetting::Notification(rules))) = NOTIFICATION.read(notification) else {
             return;
         };
-        let tenant = bucket.subject.tenant;
         for target in rules.by_target().keys() {
             if let EventTarget::Queue(name) = target
                 && self.new_queue_policies.contains(&(tenant.account(), name.clone()))
                 && let Some(Some(policy)) = queues.get(name)
-                && !admits_events(self.control, tenant.account(), name, policy, &bucket.name)
+                && !admits_events(self.control, tenant.account(), name, policy, bucket)
             {
                 let path = tenant.path.join("queues").join(name).join("Attributes").join("Policy");
                 let cause = format!(
-                    "the bucket {} sends events here, so it must allow sqs:SendMessage to the service s3.amazonaws.com",
-                    bucket.name
+                    "the bucket {bucket} sends events here, so it must allow sqs:SendMessage to the service s3.amazonaws.com"
                 );
                 self.refuse(&path, cause);
             }

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use control::Control;
-use http::Method;
+use futures::future::try_join_all;
+use http::{Method, Response};
 use quotas::TenantLimits;
 use serde_json::{Map, Value};
 use setup_file::{AwsDocument, BucketSetup};
@@ -12,13 +14,15 @@ use tenancy::metering::Quota;
 use types::{AccountId, BucketName};
 use xml::Element;
 
-use super::documents::{self, MINIMUM_HEADER, MINIMUM_MEMBER, SettingRemoval};
+use super::documents::{self, MINIMUM_HEADER, MINIMUM_MEMBER, NOTIFICATION, SettingRemoval};
 use crate::accounts::AccountNumbers;
 use crate::faces::{FaceRequest, OperatorFaces};
 use crate::failure::{StepFailure, StepResult, unless_code};
 use crate::tenants::quota_of;
 
 const PAGE_BUCKETS: usize = 1000;
+const OTHER_PARAMETERS: [&str; 3] = ["policy", "replication", "acl"];
+const NO_BUCKET: &str = "NoSuchBucket";
 const DEFAULT_MINIMUM: &str = "all_storage_classes_128K";
 /// The codes with which S3 says that a bucket lacks a setting. Any other failure leaves the setting unknown.
 const ABSENT: [&str; 10] = [
@@ -64,6 +68,31 @@ pub(super) async fn names(control: &Control, account: AccountId) -> StepResult<V
     }
 }
 
+/// `None` if the bucket lacks the setting.
+async fn get(
+    faces: &OperatorFaces,
+    account: AccountId,
+    name: &BucketName,
+    parameter: &str,
+) -> StepResult<Option<Response<Bytes>>> {
+    let request = FaceRequest::bucket(Method::GET, name, Some(parameter));
+    unless_code(faces.send(account, &request).await, &ABSENT)
+}
+
+fn tree(reply: &Response<Bytes>) -> StepResult<Element> {
+    Element::parse_trusted(reply.body()).map_err(|_| StepFailure::internal("S3's answer is no XML"))
+}
+
+/// The notification of a bucket alone; `None` also if the bucket was deleted meanwhile.
+pub(super) async fn notification(
+    faces: &OperatorFaces,
+    account: AccountId,
+    name: &BucketName,
+) -> StepResult<Option<AwsDocument>> {
+    let reply = unless_code(get(faces, account, name, NOTIFICATION.parameter).await, &[NO_BUCKET])?;
+    reply.flatten().map(|reply| Ok(NOTIFICATION.to_json(&tree(&reply)?))).transpose()
+}
+
 impl StoredBucket {
     pub(super) async fn read(
         control: &Control,
@@ -71,18 +100,19 @@ impl StoredBucket {
         account: AccountId,
         name: &BucketName,
     ) -> StepResult<Self> {
-        let get = |parameter: &'static str| async move {
-            let request = FaceRequest::bucket(Method::GET, name, Some(parameter));
-            unless_code(faces.send(account, &request).await, &ABSENT)
-        };
-        let tree = |bytes: &[u8]| {
-            Element::parse_trusted(bytes)
-                .map_err(|_| StepFailure::internal("S3's answer is no XML"))
-        };
+        // All at once: each takes round trips to the metadata, and a file may have thousands of buckets.
+        let mut reads = Vec::new();
+        for parameter in documents::ALL.iter().map(|kind| kind.parameter).chain(OTHER_PARAMETERS) {
+            reads.push(Box::pin(async move {
+                StepResult::Ok((parameter, get(faces, account, name, parameter).await?))
+            }));
+        }
+        let mut replies = BTreeMap::from_iter(try_join_all(reads).await?);
+        let mut reply_to = |parameter: &str| replies.remove(parameter).flatten();
         let mut bucket = Self::default();
         for kind in documents::ALL {
-            let Some(reply) = get(kind.parameter).await? else { continue };
-            let mut root = tree(reply.body())?;
+            let Some(reply) = reply_to(kind.parameter) else { continue };
+            let mut root = tree(&reply)?;
             for enabled in root.children.iter_mut().filter(|it| it.find("TargetGrants").is_some()) {
                 enabled.set("TargetGrants", []);
                 bucket.has_log_grants = true;
@@ -96,11 +126,10 @@ impl StoredBucket {
                 bucket.documents.insert(kind.field, document);
             }
         }
-        bucket.policy =
-            get("policy").await?.map(|it| String::from_utf8_lossy(it.body()).into_owned());
-        bucket.is_replicated = get("replication").await?.is_some();
-        if let Some(reply) = get("acl").await? {
-            let acl = tree(reply.body())?;
+        bucket.policy = reply_to("policy").map(|it| String::from_utf8_lossy(it.body()).into_owned());
+        bucket.is_replicated = reply_to("replication").is_some();
+        if let Some(reply) = reply_to("acl") {
+            let acl = tree(&reply)?;
             let mut grants = acl.all("AccessControlList").flat_map(|list| &list.children);
             bucket.has_grants = grants.any(|grant| grant.at("Grantee/ID") != account.to_string());
         }
@@ -137,11 +166,14 @@ pub(crate) async fn export(
     let mut buckets = BTreeMap::new();
     for name in names(control, numbers.own).await? {
         let read = Box::pin(StoredBucket::read(control, faces, numbers.own, &name)).await;
-        let Some(bucket) = unless_code(read, &["NoSuchBucket"])? else { continue };
+        let Some(bucket) = unless_code(read, &[NO_BUCKET])? else { continue };
+        let inventories = unless_code(get(faces, numbers.own, &name, "inventory").await, &[NO_BUCKET])?;
+        let inventories = inventories.flatten().as_ref().map(tree).transpose()?.unwrap_or_default();
         for (is_there, what) in [
             (bucket.has_grants, "its ACL"),
             (bucket.has_log_grants, "the grants of its access log"),
             (bucket.is_replicated, "its replication"),
+            (inventories.find("InventoryConfiguration").is_some(), "its inventories"),
         ] {
             notes.extend(is_there.then(|| format!("bucket {name}: {what}")));
         }

@@ -6,6 +6,7 @@ import subprocess
 import tempfile
 import time
 import unittest
+import urllib.request
 from pathlib import Path
 from typing import Any
 
@@ -15,13 +16,14 @@ from harness.common import REGION
 from harness.feeds import client
 from harness.sigv4 import Identity
 
-from suites.operate.operator_model.machine import BINARY, PATIENCE_S, Machine, eventually, expect
+from suites.operate.operator_model.machine import ADDRESS, BINARY, PATIENCE_S, Machine, eventually, expect
 
 EXAMPLE = Path(__file__).with_name("example.toml")
 MANUAL = Path(__file__).resolve().parents[7] / "docs/operate/setup.md"
 ROOT = Identity("setup-root", "not-a-secret-of-root", REGION)
 SECRET = "not-a-secret-1"
 OTHER_SECRET = "not-a-secret-2"
+THIRD_SECRET = "not-a-secret-3"
 VARIABLES = {
     "UNDERCROFT_ACCESS_KEY_ID": ROOT.key_id,
     "UNDERCROFT_SECRET_ACCESS_KEY": ROOT.secret,
@@ -46,6 +48,19 @@ def allow(action: str, principal: Document, resource: str | None = None) -> Docu
     return {"Version": "2012-10-17", "Statement": [statement]}
 
 
+def deny_reads(bucket: str, principal: Document | str, **more: Any) -> Document:
+    statement = {"Effect": "Deny", "Action": "s3:GetObject", "Principal": principal, "Resource": f"arn:aws:s3:::{bucket}/*"}
+    return {"Version": "2012-10-17", "Statement": [statement | more]}
+
+
+def named(name: str) -> Document:
+    return {"AWS": "arn:aws:iam::${account}:user/" + name}
+
+
+def events_to(queue: str) -> Document:
+    return {"QueueConfigurations": [{"QueueArn": "arn:aws:sqs:us-east-1:${account}:" + queue, "Events": ["s3:ObjectCreated:*"]}]}
+
+
 def service(machine: Machine, name: str, identity: Identity = ROOT) -> Any:
     return client(name, f"http://{machine.endpoint('S3')}", identity)
 
@@ -57,6 +72,22 @@ def works(machine: Machine, identity: Identity) -> bool:
         assert error.response["ResponseMetadata"]["HTTPStatusCode"] == 403, error
         return False
     return True
+
+
+def reads(machine: Machine, identity: Identity, bucket: str) -> bool:
+    try:
+        service(machine, "s3", identity).get_object(Bucket=bucket, Key="cat")["Body"].read()
+    except ClientError as error:
+        assert error.response["ResponseMetadata"]["HTTPStatusCode"] == 403, error
+        return False
+    return True
+
+
+def set_secret(machine: Machine, name: str, secret: str) -> None:
+    """Replaces the secret of a user's key by hand."""
+    file = machine.home / "secret"
+    file.write_text(secret)
+    machine.attempt("key", "create", "--user", name, "--id", name, "--secret-file", file)
 
 
 def buckets(machine: Machine) -> list[str]:
@@ -153,6 +184,66 @@ class Files(SetupCase):
         self.assertEqual(sqs.list_queue_tags(QueueUrl=url)["Tags"], {"team": "media"})
         eventually(lambda: expect('"cat"' in str(sqs.receive_message(QueueUrl=url, WaitTimeSeconds=1)), "no event"))
 
+    def test_an_export_names_nothing_that_it_lacks_and_widens_no_right(self) -> None:
+        first = self.started("first")
+        first.attempt("class", "set", "SCANS", "1+0")
+        first.attempt("operator", "add", "--root")
+        hook = first.ask("event", "add", "hook", "--to", f"http://{ADDRESS}:9/hook")["arn"]
+        queue = "arn:aws:sqs:us-east-1:${account}:"
+        of_gone = allow("s3:GetObject", named("gone"), "arn:aws:s3:::shared/*")
+        of_gone["Statement"] += allow("s3:PutObject", {"Service": "s3.amazonaws.com"}, "arn:aws:s3:::shared/*")["Statement"]
+        content = {
+            "users": {"app": user("app"), "gone": {}},
+            "roles": {"reader": {"trust": allow("sts:AssumeRole", named("gone"))}},
+            "queues": {
+                "gone": {},
+                "jobs": {"Attributes": {"Policy": allow("sqs:*", named("gone"), "*"), "RedrivePolicy": {"deadLetterTargetArn": queue + "gone"}}},
+            },
+            "buckets": {
+                "gone": {},
+                "shared": {"policy": of_gone, "notification": events_to("gone")},
+                "secret": {"policy": deny_reads("secret", named("gone")), "logging": {"LoggingEnabled": {"TargetBucket": "gone", "TargetPrefix": ""}}},
+                "scans": {
+                    "lifecycle": {"Rules": [{"Status": "Enabled", "Filter": {}, "Transitions": [{"Days": 30, "StorageClass": "SCANS"}]}]},
+                    "notification": {"TopicConfigurations": [{"TopicArn": hook, "Events": ["s3:ObjectCreated:*"]}]},
+                },
+                "site": {"policy": allow("s3:GetObject", {"AWS": "*"}, "arn:aws:s3:::site/*"), "public_access_block": {}},
+            },
+        }
+        self.apply(first, content)
+        s3 = service(first, "s3")
+        sqs = service(first, "sqs")
+        report = {"S3BucketDestination": {"Bucket": "arn:aws:s3:::shared", "Format": "CSV"}}
+        inventory = {"Id": "all", "IsEnabled": True, "IncludedObjectVersions": "Current", "Schedule": {"Frequency": "Weekly"}, "Destination": report}
+        s3.put_bucket_inventory_configuration(Bucket="scans", Id="all", InventoryConfiguration=inventory)
+        s3.put_public_access_block(Bucket="site", PublicAccessBlockConfiguration={"BlockPublicPolicy": True})
+        s3.delete_bucket(Bucket="gone")
+        sqs.delete_queue(QueueUrl=sqs.get_queue_url(QueueName="gone")["QueueUrl"])
+        service(first, "iam").delete_user(UserName="gone")
+
+        exported = first.run("export", "--secrets")
+        for note in [
+            "role reader: the deleted principal AIDA",
+            "queue jobs: the deleted principal AIDA",
+            "queue jobs: its RedrivePolicy",
+            "bucket shared: its events for the deleted queue gone",
+            "bucket secret: its logging",
+            "bucket scans: its lifecycle.*SCANS",
+            "bucket scans: its notification.*hook",
+            "bucket scans: its inventories",
+            "bucket site: the public statements",
+            "root is an operator",
+        ]:
+            self.assertRegex(exported.stderr, note)
+        second = self.started("second")
+        self.apply(second, exported.stdout)
+        self.assertEqual(second.attempt("export", "--secrets"), exported.stdout)
+        self.assertNotIn("change bucket scans", self.apply(first, exported.stdout))
+        # As in the first cluster, the Deny holds for a new user of that name.
+        self.apply(second, {"users": {"gone": user("gone")}})
+        service(second, "s3").put_object(Bucket="secret", Key="cat", Body=b"cat")
+        self.assertEqual([reads(second, key(name), "secret") for name in ("app", "gone")], [True, False])
+
     def test_a_wrong_file_is_refused_whole_with_line_and_cause(self) -> None:
         machine = self.started()
         head = '[buckets.early]\n[users.early]\n[tenants.early]\n'
@@ -208,6 +299,7 @@ class Files(SetupCase):
 
         of_user = {"Attributes": {"Policy": allow("sqs:*", {"AWS": "arn:aws:iam::${account}:user/app"}, arn)}}
         self.assertIn("sends events here", self.refusal(machine, whole | {"queues": {"jobs": of_user}}))
+        self.assertIn("photos sends events here", self.refusal(machine, {"queues": {"jobs": of_user}}))
         numbered = table | {"AttributeDefinitions": [{"AttributeName": "id", "AttributeType": "N"}]}
         self.assertIn("cannot change", self.refusal(machine, {"tables": {"old": numbered}}))
 
@@ -282,15 +374,106 @@ class Starts(SetupCase):
             self.assertEqual(works(machine, key("app")), may_list, content)
         self.assertNotIn("set-up", str(machine.status()["problems"]))
 
-    def test_a_start_changes_only_the_buckets_that_the_file_has_changed(self) -> None:
-        first = {"tags": {"by": "first"}}
-        machine = self.started_with({"buckets": {"same": first, "edited": first}})
-        for name in ("same", "edited"):
-            service(machine, "s3").put_bucket_tagging(Bucket=name, Tagging={"TagSet": [{"Key": "by", "Value": "hand"}]})
-        self.restart(machine, {"buckets": {"same": first, "edited": {"tags": {"by": "second"}}}})
+    def test_a_start_revokes_a_key_that_was_changed_by_hand(self) -> None:
+        names = ["rotated", "unchanged", "expired", "limited", "disabled"]
+        first = {name: user(name) for name in names}
+        machine = self.started_with({"users": first})
+        for name in names:
+            set_secret(machine, name, OTHER_SECRET)
+        no_lists = {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": "s3:GetObject", "Resource": "*"}]}
+        edits = {"rotated": {"secret": THIRD_SECRET}, "expired": {"expires": "2020-01-01T00:00:00Z"}, "limited": {"policy": no_lists}, "disabled": {"disabled": True}}
+        later: Document = {"users": {name: user(name, keys=[first[name]["keys"][0] | edits.get(name, {})]) for name in names}}
+        drawn = service(machine, "iam").create_access_key()["AccessKey"]
+        later["keys"] = [{"id": drawn["AccessKeyId"], "secret": THIRD_SECRET}]
+        for _ in range(2):
+            self.restart(machine, later)
+            self.assertFalse(works(machine, key(drawn["AccessKeyId"], drawn["SecretAccessKey"])))
+            valid = [(name, secret) for name in names for secret in (SECRET, OTHER_SECRET, THIRD_SECRET) if works(machine, key(name, secret))]
+            self.assertEqual(valid, [("rotated", THIRD_SECRET), ("unchanged", OTHER_SECRET)])
+            self.assertRegex(str(machine.status()["notes"]), "the start kept 4 .*key unchanged")
+        self.apply(machine, later)
+        urllib.request.urlopen(f"http://{machine.endpoint('Admin')}/workers/setup/run", data=b"", timeout=PATIENCE_S).close()
+        eventually(lambda: expect("the start kept" not in str(machine.status()["notes"]), "the note stays"))
+
+    def test_a_start_changes_only_the_settings_that_the_file_has_changed(self) -> None:
+        def content(edition: int) -> Document:
+            bucket = {
+                "tags": {"edition": edition},
+                "lifecycle": {"Rules": [{"Status": "Enabled", "Filter": {}, "Expiration": {"Days": 7}}]},
+                "public_access_block": {},
+                "policy": allow("s3:GetObject", {"AWS": "*"}, "arn:aws:s3:::site/*"),
+            }
+            queue = {"Attributes": {"MessageRetentionPeriod": 3600, "VisibilityTimeout": edition}}
+            table = {
+                "KeySchema": [{"AttributeName": "id", "KeyType": "HASH"}],
+                "AttributeDefinitions": [{"AttributeName": "id", "AttributeType": "S"}],
+                "TimeToLiveSpecification": {"Enabled": True, "AttributeName": "expires"},
+                "Tags": [{"Key": "edition", "Value": str(edition)}],
+            }
+            tenant = {"email": f"edition-{edition}@example.com", "public_access_block": {}}
+            return {"buckets": {"site": bucket}, "queues": {"jobs": queue}, "tables": {"orders": table}, "tenants": {"acme": tenant}}
+
+        machine = self.started_with(content(1))
         s3 = service(machine, "s3")
-        self.assertEqual([s3.get_bucket_tagging(Bucket=name)["TagSet"][0]["Value"] for name in ("same", "edited")], ["hand", "second"])
-        self.assertIn("bucket same: it was changed", str(machine.status()["notes"]))
+        s3.delete_bucket_lifecycle(Bucket="site")
+        s3.delete_bucket_policy(Bucket="site")
+        s3.put_public_access_block(Bucket="site", PublicAccessBlockConfiguration={"RestrictPublicBuckets": True})
+        service(machine, "dynamodb").update_time_to_live(TableName="orders", TimeToLiveSpecification={"Enabled": False, "AttributeName": "expires"})
+        # An operator's own file is a change by hand too.
+        blocked = {"acme": {"public_access_block": {"BlockPublicPolicy": True}}}
+        self.apply(machine, {"queues": {"jobs": {"Attributes": {"MessageRetentionPeriod": 86400}}}, "tenants": blocked})
+
+        self.restart(machine, content(2))
+        s3 = service(machine, "s3")
+        self.assertEqual(s3.get_bucket_tagging(Bucket="site")["TagSet"], [{"Key": "edition", "Value": "2"}])
+        self.assertRaisesRegex(ClientError, "NoSuchLifecycle", s3.get_bucket_lifecycle_configuration, Bucket="site")
+        self.assertRaisesRegex(ClientError, "NoSuchBucketPolicy", s3.get_bucket_policy, Bucket="site")
+        self.assertTrue(s3.get_public_access_block(Bucket="site")["PublicAccessBlockConfiguration"]["RestrictPublicBuckets"])
+        sqs = service(machine, "sqs")
+        attributes = sqs.get_queue_attributes(QueueUrl=sqs.list_queues()["QueueUrls"][0], AttributeNames=["All"])["Attributes"]
+        self.assertEqual((attributes["MessageRetentionPeriod"], attributes["VisibilityTimeout"]), ("86400", "2"))
+        self.assertEqual(service(machine, "dynamodb").describe_time_to_live(TableName="orders")["TimeToLiveDescription"]["TimeToLiveStatus"], "DISABLED")
+        acme = json.loads(machine.attempt("export"))["tenants"]["acme"]
+        self.assertEqual((acme["email"], acme["public_access_block"]["BlockPublicPolicy"]), ("edition-2@example.com", True))
+        self.assertIn("bucket site: it was changed", str(machine.status()["notes"]))
+
+
+class UnfinalizedMachine(Machine):
+    """As the former release, it keeps to format 3 and has no set-up file."""
+
+    def launch(self, command: list[str], environment: dict[str, str]) -> None:
+        if self.is_former:
+            command = [word.replace("--speaks=2", "--speaks=3") for word in command]
+            environment = {name: value for name, value in environment.items() if name != "UNDERCROFT_SETUP"}
+        super().launch(command, environment)
+
+
+class Rollbacks(SetupCase):
+    def switch(self, machine: Machine, *, is_former: bool) -> None:
+        machine.stop()
+        machine.is_former = is_former
+        machine.attempt("check")
+        machine.start()
+
+    def test_a_rollback_keeps_the_set_up_and_the_next_upgrade_revives_no_key(self) -> None:
+        names = ["stays", "removed", "disabled", "rotated"]
+        content = {"users": {name: user(name) for name in names}, "buckets": {"photos": {"notification": events_to("jobs")}}, "queues": {"jobs": {}}}
+        machine = self.prepare(UnfinalizedMachine(self.folder / "server", 1, {"former"}, ""), UNDERCROFT_SETUP=str(self.write(content)))
+        machine.start()
+        self.switch(machine, is_former=False)
+        exported = machine.attempt("export", "--secrets")
+        self.assertEqual(self.apply(machine, exported), [])
+        self.assertIn("upgrade finalize", self.refusal(machine, {"queues": {"jobs": {"Tags": {"a": "b"}}}}))
+
+        self.switch(machine, is_former=True)
+        self.assertTrue(all(works(machine, key(name)) for name in names))
+        machine.attempt("key", "delete", "removed")
+        machine.attempt("key", "disable", "disabled")
+        set_secret(machine, "rotated", OTHER_SECRET)
+        self.write(content | {"buckets": {"new": {}}})
+        self.switch(machine, is_former=False)
+        self.assertEqual(buckets(machine), ["new", "photos"])
+        self.assertEqual([name for name in names if works(machine, key(name))], ["stays"])
 
 
 class ThreeMachines(SetupCase):
@@ -327,13 +510,13 @@ class ThreeMachines(SetupCase):
 
 
 class Mirrors(SetupCase):
-    def mirror(self, source: Machine, target: Machine, identity: Identity = ROOT) -> tuple[int, str]:
+    def mirror(self, source: Machine, target: Machine, *flags: str) -> tuple[int, str]:
         """The exit code and the findings."""
         aliases = {
-            "MC_HOST_from": f"http://{identity.key_id}:{identity.secret}@{source.endpoint('S3')}",
+            "MC_HOST_from": f"http://{ROOT.key_id}:{ROOT.secret}@{source.endpoint('S3')}",
             "MC_HOST_to": f"http://{ROOT.key_id}:{ROOT.secret}@{target.endpoint('S3')}",
         }
-        command = [BINARY, "mirror", "from", "to", "--users", "--json"]
+        command = [BINARY, "mirror", "from", "to", "--users", "--json", *flags]
         done = subprocess.run(command, env=source.environment | aliases, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
         self.assertTrue(done.stdout, done)
         return done.returncode, json.dumps(json.loads(done.stdout)["findings"])
@@ -365,10 +548,51 @@ class Mirrors(SetupCase):
         self.assertEqual(code, 1, findings)
         self.assertIn("key leaver", findings)
 
-        denial = {"Effect": "Deny", "Principal": "*", "Action": "s3:*", "Resource": "arn:aws:s3:::photos/*"}
-        denial_of_app = denial | {"Condition": {"ArnEquals": {"aws:PrincipalArn": "arn:aws:iam::${account}:user/app"}}}
-        self.apply(source, {"buckets": {"photos": {"policy": {"Version": "2012-10-17", "Statement": [denial_of_app]}}}})
-        self.assertIn("names the source's account", self.mirror(source, target)[1])
+    def test_a_deny_binds_the_copied_users(self) -> None:
+        source = self.started("source")
+        target = self.started("target")
+        source.attempt("operator", "add", "--root")
+
+        def fill(content: Document) -> None:
+            self.apply(source, content)
+            for name in content["buckets"]:
+                service(source, "s3").put_object(Bucket=name, Key="cat", Body=b"cat")
+
+        def readers(bucket: str) -> list[str]:
+            return [name for name in ("app", "intern", "late") if reads(target, key(name), bucket)]
+
+        by_condition = deny_reads("tested", "*", Condition={"ArnEquals": {"aws:PrincipalArn": named("intern")["AWS"]}})
+        guarded = {"named": {"policy": deny_reads("named", named("intern")), "notification": events_to("jobs")}, "tested": {"policy": by_condition}}
+        fill({"users": {name: user(name) for name in ("app", "intern")}, "buckets": guarded, "queues": {"jobs": {}}})
+        self.apply(target, {"queues": {"jobs": {}}})
+        for flags in ([], ["--dry-run"]):
+            code, findings = self.mirror(source, target, *flags)
+            self.assertEqual(code, 0, findings)
+        self.assertEqual([readers(name) for name in guarded], [["app"], ["app"]])
+        self.assertIn("QueueConfigurations", service(target, "s3").get_bucket_notification_configuration(Bucket="named"))
+
+        # The target refuses the first policy, and the second would bind no user there. The keys are in the target already.
+        intern = service(source, "iam").get_user(UserName="intern")["User"]["UserId"]
+        of_stranger = deny_reads("refused", {"AWS": [named("intern")["AWS"], "123456789012"]})
+        by_id = deny_reads("by-id", "*", Condition={"StringEquals": {"aws:userid": intern}})
+        fill({"tenants": {"123456789012": {}}, "buckets": {"refused": {"policy": of_stranger}, "by-id": {"policy": by_id}}})
+        code, findings = self.mirror(source, target)
+        self.assertEqual((code, readers("refused"), readers("by-id")), (1, [], []), findings)
+        self.assertIn("admits only root", findings)
+
+        # Without --delete the mirror may not give this bucket its new policy, so the new key and the new role wait.
+        role = {"trust": allow("sts:AssumeRole", named("app"))}
+        mended = {"refused": {"policy": deny_reads("refused", named("intern"))}, "by-id": {"policy": {}}}
+        self.apply(source, {"users": {"late": user("late")}, "roles": {"late": role}, "buckets": mended | {"named": {"policy": deny_reads("named", named("late"))}}})
+        sts = service(target, "sts", key("app"))
+        session = {"RoleArn": f"arn:aws:iam::{sts.get_caller_identity()['Account']}:role/late", "RoleSessionName": "test"}
+        code, findings = self.mirror(source, target)
+        self.assertEqual((code, readers("refused"), readers("by-id")), (1, ["app"], ["app", "intern"]), findings)
+        self.assertIn("lacks a Deny", findings)
+        self.assertRaisesRegex(ClientError, "AccessDenied", sts.assume_role, **session)
+        code, findings = self.mirror(source, target, "--delete")
+        self.assertEqual((code, readers("named"), readers("tested")), (0, ["app", "intern"], ["app", "late"]), findings)
+        sts.assume_role(**session)
 
 
 if __name__ == "__main__":
