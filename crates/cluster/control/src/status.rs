@@ -49,6 +49,8 @@ pub struct ClusterStatus {
     pub jobs: Vec<JobInfo>,
     /// The uses of the raw space; absent before 0.3.
     pub space: Option<RawSpace>,
+    /// Whether the S3 address serves DynamoDB too; `null` on a store without tables, or if the switch cannot be read.
+    pub is_one_address: Option<bool>,
 }
 
 impl ClusterStatus {
@@ -113,11 +115,12 @@ impl Operation for GetStatus {
     type Error = Infallible;
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
-        let (report, statuses, recorded, pending_upgrade) = tokio::join!(
+        let (report, statuses, recorded, pending_upgrade, is_one_address) = tokio::join!(
             control.health.report(),
             control.node_statuses(),
             last_known_nodes(control),
-            upgrade::pending_note(control)
+            upgrade::pending_note(control),
+            is_one_address(control)
         );
         let mut health = HealthSummary::new(&report, control.version);
         health.notes.extend(pending_upgrade);
@@ -134,6 +137,7 @@ impl Operation for GetStatus {
             shares,
             jobs: report.jobs,
             space: Some(report.space),
+            is_one_address,
         })
     }
 }
@@ -150,6 +154,11 @@ fn shares(nodes: &[ListedNode], statuses: &BTreeMap<NodeId, NodeStatus>) -> Vec<
         })
     };
     statuses.iter().filter(|(_, status)| status.ranges > 0).filter_map(share).collect()
+}
+
+async fn is_one_address(control: &Control) -> Option<bool> {
+    let is_on = control.one_address.as_ref()?.is_on();
+    runtime::timeout(&*control.runtime.clock, PATIENCE, is_on).await?.ok()
 }
 
 async fn last_known_nodes(control: &Control) -> Vec<Node> {

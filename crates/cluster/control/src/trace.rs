@@ -1,7 +1,10 @@
 //! The live requests of the whole cluster.
 //!
 //! The caller polls. Its cursor holds its position on every machine, so the machine that receives a poll keeps no state for the
-//! others, and any machine can take the next one. A poll reads no metadata, so it also works while that is unavailable.
+//! others, and any machine can take the next one. A poll needs no metadata, so it also works while that is unavailable.
+//!
+//! Servers that share a database without being members have neither a listener for nodes nor a certificate. They cannot be
+//! asked, so the first reply counts them.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -16,6 +19,7 @@ use types::NodeId;
 
 use crate::handles::{Control, Membership};
 use crate::operation::{Operation, Progress};
+use crate::topology::upgrade::unseen_sessions;
 
 /// The longest wait for another machine. Its requests wait for the next poll.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -47,6 +51,9 @@ pub struct TraceBatch {
     pub cursor: TraceCursor,
     /// Every machine of the cluster.
     pub machines: Vec<MachineTrace>,
+    /// The other servers on the same database that are not members, so that their requests are missing. It is `null` if the
+    /// database did not answer, and in all replies but the first.
+    pub unseen_gateways: Option<usize>,
 }
 
 /// One machine's part of a [`TraceBatch`].
@@ -113,6 +120,13 @@ fn position_key(node: Option<NodeId>) -> String {
     node.map_or_else(|| "alone".to_owned(), |node| node.to_string())
 }
 
+async fn count_unseen(control: &Control) -> Option<usize> {
+    let members = control.membership.iter().flat_map(|member| member.node.machines().into_keys());
+    let members: Vec<NodeId> = members.collect();
+    let unseen = unseen_sessions(control, &members);
+    Some(runtime::timeout(&*control.runtime.clock, PATIENCE, unseen).await?.ok()?.len())
+}
+
 impl Operation for TraceRequests {
     const NAME: &'static str = "trace";
     const IS_POLLED: bool = true;
@@ -120,6 +134,7 @@ impl Operation for TraceRequests {
     type Error = Infallible;
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        let unseen_gateways = if self.cursor.is_none() { count_unseen(control).await } else { None };
         let mut cursor = self.cursor.unwrap_or_else(|| TraceCursor {
             watch: format!("{:016x}", control.runtime.entropy.nonzero_u64()),
             positions: BTreeMap::new(),
@@ -128,7 +143,7 @@ impl Operation for TraceRequests {
         let Some(Membership { node, id: own, .. }) = &control.membership else {
             let answer = read_own(cursor.read(None, &self.filter));
             let machines = vec![cursor.advance(None, None, answer)];
-            return Ok(TraceBatch { cursor, machines });
+            return Ok(TraceBatch { cursor, machines, unseen_gateways });
         };
         let urls = node.machines();
         let mut questions = Vec::new();
@@ -141,6 +156,6 @@ impl Operation for TraceRequests {
         let answers = urls.iter().zip(join_all(questions).await);
         let machines = answers.map(|((id, url), it)| cursor.advance(Some(*id), Some(url), it));
         let machines = machines.collect();
-        Ok(TraceBatch { cursor, machines })
+        Ok(TraceBatch { cursor, machines, unseen_gateways })
     }
 }

@@ -114,8 +114,26 @@ pub async fn check(
     };
     checker.control().await?;
     checker.data().await?;
-    checker.finish(sessions.iter().map(|session| session.id).collect());
+    let known = known_writers(reader, sessions, checker.copies.as_deref()).await?;
+    checker.finish(known);
     Ok(checker.counts)
+}
+
+/// The listed sessions, and the forgotten ones among the writers of unnamed copies.
+async fn known_writers(
+    reader: &dyn Reader,
+    sessions: &[SessionInfo],
+    copies: Option<&Copies>,
+) -> Result<HashSet<SessionId>, KvError> {
+    let mut known: HashSet<SessionId> = sessions.iter().map(|session| session.id).collect();
+    let Some(copies) = copies else { return Ok(known) };
+    let writers: HashSet<SessionId> = copies.unnamed().map(|it| it.id.blob.session).collect();
+    for writer in writers {
+        if !known.contains(&writer) && reader.get(&kv::forgotten::mark(writer)?).await?.is_some() {
+            known.insert(writer);
+        }
+    }
+    Ok(known)
 }
 
 /// A check under way.

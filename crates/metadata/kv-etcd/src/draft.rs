@@ -103,6 +103,15 @@ impl<'a> Draft<'a> {
         }
     }
 
+    /// Removes sessions with their outcomes.
+    pub(super) fn remove_sessions(&mut self, sessions: &BTreeSet<SessionId>) {
+        for id in sessions {
+            self.ops.push(RequestOp::delete(StoredSession::key(self.layout, *id)));
+            let (first, end) = Block::all(self.layout, *id);
+            self.ops.push(RequestOp::delete_range(first, end));
+        }
+    }
+
     /// Drops the outcomes of sessions, and raises their floors.
     pub(super) fn forget(&mut self, sessions: Vec<SessionRecord>) {
         for session in sessions {

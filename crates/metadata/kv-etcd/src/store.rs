@@ -290,6 +290,7 @@ impl EtcdStore {
             old.contains(&info.id)
                 && session.floor <= info.last_sequence
                 && !decided.sessions.contains_key(&info.id)
+                && !decided.forgotten.contains(&info.id)
         });
         sessions.truncate(FORGET_AT_ONCE);
         Ok(sessions)
@@ -385,6 +386,7 @@ impl RemoteStore for EtcdStore {
         draft.outcomes(&mut turn.blocks, &decided.outcomes);
         draft.sessions(&decided.sessions);
         draft.forget(forget);
+        draft.remove_sessions(&decided.forgotten);
         let key = State::key(&self.layout);
         let ask = TxnRequest {
             compare: vec![Compare::unchanged(key, turn.state_put_by)],

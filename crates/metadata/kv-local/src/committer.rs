@@ -115,9 +115,11 @@ impl Committer {
         if decided.is_durable_work() {
             let mut batch = store.batch();
             for (id, memo) in &self.carried {
-                batch.put_outcome(*id, *memo);
+                if !decided.forgotten.contains(&id.session) {
+                    batch.put_outcome(*id, *memo);
+                }
             }
-            batch.fill(&decided);
+            batch.fill(&decided, &self.shared.sessions.read());
             if let Err(error) = self.shared.write(batch) {
                 return self.fail(answers, &error);
             }
@@ -138,6 +140,7 @@ impl Committer {
         {
             let mut table = self.shared.sessions.write();
             decided.sessions.into_values().for_each(|record| table.put(record));
+            decided.forgotten.into_iter().for_each(|id| table.remove(id));
             for (id, memo) in decided.outcomes {
                 table.remember(id, memo);
             }

@@ -185,8 +185,8 @@ pub(super) struct StoreBatch {
 }
 
 impl StoreBatch {
-    /// Puts all that a group came to.
-    pub(super) fn fill(&mut self, decided: &Decided) {
+    /// Puts all that a group came to, given the sessions before it.
+    pub(super) fn fill(&mut self, decided: &Decided, table: &SessionTable) {
         for (key, record) in &decided.records {
             match record {
                 Some(Versioned { value, revision }) => self.inner.insert(
@@ -201,6 +201,12 @@ impl StoreBatch {
             self.put_outcome(*id, *memo);
         }
         decided.sessions.values().for_each(|record| self.put_session(record));
+        for session in &decided.forgotten {
+            self.inner.remove(&self.store.meta, session_key(*session));
+            for id in table.outcomes(*session) {
+                self.inner.remove(&self.store.meta, outcome_key(id));
+            }
+        }
         self.inner.insert(&self.store.meta, REVISION_KEY, decided.revision.0.to_be_bytes());
     }
 

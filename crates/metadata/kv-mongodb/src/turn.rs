@@ -94,9 +94,18 @@ impl Turn {
         }
     }
 
+    fn drop_outcomes(&mut self, id: SessionId, books: &mut Bookkeeping) {
+        for (slice, head) in &mut self.heads {
+            let window = head.windows.remove(&id);
+            books.outdated.extend(window.map(|_| outcome_ids(*slice, id, 0, None)));
+        }
+    }
+
     /// Outside of the control slice, a session changes only in its last sequence, which the heads keep.
     fn keep_sessions(&mut self, decided: &Decided, books: &mut Bookkeeping) -> Result<(), Fault> {
         let mut sessions = decided.sessions.clone();
+        // First, so that they are no longer among the writers, whose rows may be put again.
+        decided.forgotten.iter().for_each(|id| self.drop_outcomes(*id, books));
         if self.slices == Slices::ALL {
             let mut ended = BTreeMap::new();
             for id in self.writers() {
@@ -107,11 +116,7 @@ impl Turn {
             }
             for id in forgettable(ended.iter().map(|(id, (at, _))| (*at, *id)).collect()) {
                 sessions.insert(id, SessionRecord::without_outcomes(ended[&id].1.clone()));
-                for (slice, head) in &mut self.heads {
-                    books
-                        .outdated
-                        .extend(head.windows.remove(&id).map(|_| outcome_ids(*slice, id, 0, None)));
-                }
+                self.drop_outcomes(id, books);
             }
         }
         if self.slices.meets(Slices::CONTROL) {
@@ -304,6 +309,7 @@ impl RemoteStore for Shared {
                 None => deletes.push(Statement::delete(&record_id(key))),
             }
         }
+        deletes.extend(decided.forgotten.iter().map(|id| Statement::delete(&session_id(*id))));
         let (wire, session) = (&self.wire, &mut turn.session);
         wire.write(
             session,

@@ -70,6 +70,9 @@ const FORGET: &str = "UPDATE sessions SET floor = last_sequence + 1 \
     WHERE floor <= last_sequence AND id IN (SELECT id FROM sessions WHERE ended IS NOT NULL \
         ORDER BY ended DESC, id DESC OFFSET 2)";
 
+const REMOVE_SESSIONS: &str = "WITH gone AS (DELETE FROM outcomes WHERE session = ANY($1::bytea[])) \
+    DELETE FROM sessions WHERE id = ANY($1::bytea[])";
+
 const PUT_OUTCOMES: &str = "INSERT INTO outcomes (session, slot, sequence, committed, conflict) \
     SELECT * FROM unnest($1::bytea[], $2::integer[], $3::bigint[], $4::bigint[], $5::integer[]) \
     ON CONFLICT (session, slot) DO UPDATE SET sequence = excluded.sequence, \
@@ -572,6 +575,12 @@ impl RemoteStore for Writer {
             columns.add(key.as_bytes(), put);
         }
         let sessions: Vec<&SessionRecord> = decided.sessions.values().collect();
+        // Rare, so it takes a round trip of its own.
+        if !decided.forgotten.is_empty() {
+            let ids: Vec<Vec<u8>> =
+                decided.forgotten.iter().map(|id| id.to_bytes().to_vec()).collect();
+            client.execute(REMOVE_SESSIONS, &[&ids]).await.map_err(failed)?;
+        }
         // Sent in this order in one go. When one fails at the server, the transaction is over and the commit behind it
         // does nothing; the server works through them in order, so the commit's answer alone is the doubtful one. One
         // that fails here is not sent, and then the commit must not be either.

@@ -81,6 +81,8 @@ kinds! {
     ENCRYPTION: "/encryption", Json;
     /// A login of the console that was signed out: by its expiry and key.
     ENDED_LOGIN: "/ended-logins/*/*", Json;
+    /// The proof that a [forgotten](crate::forgotten) writer session has ended.
+    ENDED_SESSION: "/ended-sessions/*", Empty;
     /// A webhook or a NATS subject that takes events: by account and name.
     EVENT_TARGET: "/event-targets/*/*", Json;
     /// A feed and its consumers.

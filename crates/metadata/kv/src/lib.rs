@@ -9,6 +9,7 @@
 //! | [`remote`], [`line`](mod@line) | a client for a process without records, and the network that it needs |
 //! | [`transfer`], [`jump`] | backups, and moves between engines; why revisions do not repeat after a restore |
 //! | [`control`], [`lease`], [`sql`] | the kinds of control records; a duty for one process at a time; rows for SQL queries |
+//! | [`forgotten`] | what remains of a writer session long after its end |
 //! | [`interpose`] | lets a test stand in front of any engine |
 //! | [`engine`], [`codec`] | parts that engines share |
 //!
@@ -31,6 +32,7 @@ pub mod control;
 mod cursor;
 pub mod engine;
 mod floor;
+pub mod forgotten;
 pub mod interpose;
 pub mod jump;
 mod key;
@@ -369,7 +371,7 @@ pub trait Kv: Send + Sync + 'static {
     /// same. Batches of the session that had not committed by then never will.
     async fn end_session(&self, id: SessionId) -> Result<Revision, KvError>;
 
-    /// All sessions that were ever opened and not yet forgotten, by id.
+    /// All sessions that were ever opened and not yet [`forgotten`], by id.
     async fn sessions(&self) -> Result<Vec<SessionInfo>, KvError>;
 
     /// The newest revision: every acknowledged commit is at or below it, and every later one above. A sliced store raises

@@ -125,7 +125,7 @@ impl Slices {
 
     /// See [`Self::of_demand`].
     pub fn of_batch(batch: &Batch) -> Self {
-        if batch.jump().is_some() {
+        if batch.jump().is_some() || batch.forgotten_sessions().next().is_some() {
             return Self::ALL;
         }
         let own = |key| Self::one(Self::slice_of(key));

@@ -4,7 +4,7 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use conformance::{Launch, Scratch, Server, get, meta, post, undercroft};
+use conformance::{Launch, Place, Scratch, Server, get, meta, post, undercroft};
 use serde_json::Value;
 
 use crate::lifecycle::await_health;
@@ -26,7 +26,12 @@ pub(crate) fn build_wrong_clock(scratch: &Scratch) -> String {
 
 /// Starts a server whose clock is so many days ahead, on a machine without a time server.
 fn start(scratch: &Scratch, days_ahead: u64) -> Server {
-    let launch = Launch::serve(scratch, &["drive"])
+    start_ahead(Launch::serve(scratch, &["drive"]), scratch, days_ahead)
+}
+
+/// The same for any `launch`, with the library that was built in `scratch`.
+fn start_ahead(launch: Launch, scratch: &Scratch, days_ahead: u64) -> Server {
+    let launch = launch
         .env("LD_PRELOAD", &scratch.path().join("wrong_clock.so").display().to_string())
         .env("UC_CLOCK_AHEAD_S", &(days_ahead * DAY_S).to_string());
     launch.start().unwrap_or_else(|refused| panic!("{}:\n{}", refused.status, refused.said))
@@ -46,6 +51,36 @@ fn clock_worker(server: &Server) -> Value {
         assert!(begin.elapsed() < Duration::from_secs(60), "{found:#}");
         std::thread::sleep(Duration::from_millis(20));
     }
+}
+
+#[test]
+fn an_ephemeral_gateway_confirms_no_clock() {
+    let scratch = Scratch::new();
+    build_wrong_clock(&scratch);
+    let url = Place::Here.url();
+    let joining = |launch: Launch, own: &str| {
+        let launch = launch.arg("--node-url").arg(own).arg("--join").arg(&url);
+        launch.env("UNDERCROFT_JOIN_SECRET", "a-secret-of-this-test-0123456789abcdef")
+    };
+    let machine = joining(Launch::serve(&scratch, &["drive"]), &url);
+    start_ahead(machine.clone(), &scratch, 0).stop();
+    let server = start_ahead(machine, &scratch, 9);
+    let home = Scratch::new();
+    let gateway = joining(Launch::serve(&home, &[]), &Place::Here.url()).arg("--ephemeral");
+    let _gateway = start_ahead(gateway, &scratch, 9);
+
+    let dir = scratch.path().join("meta").display().to_string();
+    let ask = |words: [&str; 2]| {
+        undercroft(&scratch, &[words.as_slice(), &["--json", "--meta", &dir]].concat()).json()
+    };
+    let is_up = |node: &&Value| node["is_up"] == true;
+    await_health(&server, |_| {
+        ask(["node", "list"]).as_array().expect("nodes").iter().filter(is_up).count() == 2
+    });
+    let before = clock_worker(&server)["steps"].as_u64();
+    server.run_worker("clock");
+    await_health(&server, |_| clock_worker(&server)["steps"].as_u64() > before);
+    assert_eq!(ask(["clock", "status"])["is_believed"], false);
 }
 
 #[test]

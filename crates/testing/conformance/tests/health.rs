@@ -4,7 +4,7 @@
 use std::process::Command;
 
 use conformance::{
-    Client, Launch, MetaOutput, Place, Scratch, Server, get, post, server_binary, undercroft,
+    Client, Launch, Machine, MetaOutput, Place, Scratch, Server, get, post, server_binary, undercroft,
 };
 use serde_json::Value;
 
@@ -210,4 +210,25 @@ fn a_stopped_machine_makes_the_others_unhealthy_only_if_objects_need_it() {
     for server in [&first, &second] {
         await_health(server, |it| it["status"] == "unhealthy" && it["unreadable_objects"] == 7);
     }
+}
+
+#[test]
+fn a_gateway_that_comes_and_goes_needs_no_count() {
+    let first = Machine::first(Place::Here);
+    let server = first.start();
+    await_status(&server, "healthy");
+    // A count that became necessary would never end.
+    post(server.admin(), "/workers/shard-census/pause").expect("paused");
+    let await_up = |count: usize| {
+        let is_up = |node: &&Value| node["is_up"] == true;
+        let status = first.await_answer(&["status"], |status| {
+            status["nodes"].as_array().expect("nodes").iter().filter(is_up).count() == count
+        });
+        assert_eq!(status["status"], "healthy", "{status:#}");
+    };
+    let second = first.invite_gateway(Place::Here);
+    let mut gateway = second.start();
+    await_up(2);
+    gateway.kill9();
+    await_up(1);
 }

@@ -30,7 +30,10 @@ fn an_upgraded_cluster_keeps_its_tables_apart_until_an_operator_switches() {
     server.await_log("`undercroft one-address on` adds DynamoDB");
     ask(["upgrade", "finalize"]);
     assert_eq!(ask(["one-address", "status"])["is_on"], false);
+    let status = || undercroft(&scratch, &["status", "--dir", &dir]).stdout;
+    assert!(status().contains("Tables:    only at the tables' port"), "{}", status());
     ask(["one-address", "on"]);
+    assert!(status().contains("Tables:    at the S3 address"), "{}", status());
     server.stop();
     started(&launch).await_log("DynamoDB, SQS, IAM and STS");
 }

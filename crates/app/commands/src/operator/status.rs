@@ -13,7 +13,7 @@ use crate::output::{Render, cell};
 
 impl Render for ClusterStatus {
     fn render(&self, out: &mut String) -> fmt::Result {
-        let Self { health, nodes, drives, draining, work, shares, jobs, space } = self;
+        let Self { health, nodes, drives, draining, work, shares, jobs, space, is_one_address } = self;
         writeln!(out, "The cluster is {}.", cell(&health.status))?;
         health.problems.iter().try_for_each(|problem| writeln!(out, "  * {problem}"))?;
         if !nodes.is_empty() {
@@ -28,6 +28,7 @@ impl Render for ClusterStatus {
         writeln!(out, "Tolerance: {}", self.tolerance_in_words())?;
         writeln!(out, "Metadata:  {}", metadata(&health.metadata))?;
         health.metadata.speed.iter().try_for_each(|it| writeln!(out, "Commits:   {it}"))?;
+        is_one_address.iter().try_for_each(|it| writeln!(out, "Tables:    {}", tables(*it)))?;
         health.backups.iter().try_for_each(|it| writeln!(out, "Backup:    {}", backups(it)))?;
         if let Some(cache) = health.object_cache.as_ref().filter(|cache| cache.bytes > 0) {
             let (used, limit) = (ByteSize(cache.bytes), ByteSize(cache.limit_bytes));
@@ -110,6 +111,13 @@ fn metadata(metadata: &MetadataHealth) -> String {
     if learners == 0 { voters } else { format!("{voters}; {learners} being filled") }
 }
 
+fn tables(is_one_address: bool) -> &'static str {
+    match is_one_address {
+        true => "at the S3 address and at the tables' port",
+        false => "only at the tables' port (see `undercroft one-address`)",
+    }
+}
+
 fn backups(backups: &BackupHealth) -> String {
     let age = backups.last_age_s.map(|age| format!("{} ago", TimeSpan::from_secs(age)));
     let age = age.unwrap_or_else(|| match backups.next_in_s {
@@ -179,6 +187,7 @@ mod tests {
             "nodes": [node(true), node(false)], "drives": [drive("up", 1536), drive("away", 0)],
             "geometry": "2+1", "drives_may_be_lost_now": 0, "under_replicated": 9, "unrecoverable": 0,
             "metadata": { "engine": "raft", "replicas": 2, "available": true, "disk_bytes": 0, "path": "", "members": members },
+            "is_one_address": false,
             "jobs": [{
                 "id": "recount", "kind": "recount", "state": "running", "done": 10, "total": 40, "unit": "versions",
                 "time_left_ms": 130_000, "began_at_ms": 0, "failures": 0,
@@ -225,6 +234,7 @@ mod tests {
             "The cluster is degraded.\n  * drive 7 (a) is away\nMachines:  2 (1 up)\n\
              Drives:    2 (1 up), 1.5 KiB used\nGeometry:  2+1\nTolerance: no drive and no machine may be lost now\n\
              Metadata:  2 replicas on drives (1 up)\n\
+             Tables:    only at the tables' port (see `undercroft one-address`)\n\
              Repair:    rebuilds nothing at the moment\n\
              Job:       recount: 25 % of 40 versions, 2 minutes left\n\
              Drive 0000000000000001 is being emptied: counting the remaining data\n\

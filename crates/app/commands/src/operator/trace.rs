@@ -64,7 +64,12 @@ impl TraceArgs {
         let executor = process::single_thread()?;
         let mut states = KnownStates::default();
         loop {
-            for line in states.lines(&batch.machines) {
+            let mut lines: Vec<TraceLine<'_>> = Vec::new();
+            if request.cursor.is_none() {
+                lines.extend(TraceLine::of_unseen(batch.unseen_gateways));
+            }
+            lines.extend(states.lines(&batch.machines));
+            for line in lines {
                 match line.print(self.call.json) {
                     Err(error) if error.kind() == ErrorKind::BrokenPipe => return Ok(()),
                     printed => printed.context("standard output cannot be written")?,
@@ -104,6 +109,7 @@ enum TraceEvent<'a> {
     Machine { state: TraceState },
     Dropped { count: u64 },
     Gap,
+    Unseen { count: Option<usize> },
 }
 
 /// The state of each machine that was last printed.
@@ -137,6 +143,11 @@ impl KnownStates {
 }
 
 impl TraceLine<'_> {
+    fn of_unseen(count: Option<usize>) -> Option<Self> {
+        let line = Self { event: TraceEvent::Unseen { count }, node: None, machine: None };
+        (count != Some(0)).then_some(line)
+    }
+
     /// In JSON the news go to standard output too, so that a saved trace shows what it lacks.
     fn print(&self, as_json: bool) -> std::io::Result<()> {
         match self.event {
@@ -151,6 +162,7 @@ impl TraceLine<'_> {
         let machine = machine.unwrap_or_else(|| "The server".to_owned());
         let news = match self.event {
             TraceEvent::Request(request) => return request_text(request, self.machine),
+            TraceEvent::Unseen { count } => return unseen_text(count),
             TraceEvent::Machine { state: TraceState::Tracing } => "shows its requests",
             TraceEvent::Machine { state: TraceState::Unreachable } => {
                 "does not answer: its requests are missing until it does"
@@ -170,6 +182,14 @@ impl TraceLine<'_> {
         };
         format!("{machine} {news}.")
     }
+}
+
+fn unseen_text(count: Option<usize>) -> String {
+    let count = count.map_or_else(|| "an unknown number of".to_owned(), |count| count.to_string());
+    format!(
+        "The requests to {count} other server(s) on this database are missing, because they are not members of a \
+         cluster: run a trace on each."
+    )
 }
 
 /// The names of buckets, keys, queues and tables come last, because their lengths differ most.
@@ -265,6 +285,15 @@ mod tests {
         assert!(text.bytes().all(|byte| (0x20..0x7f).contains(&byte)), "{text}");
         let line: Value = serde_json::from_str(&text).expect("JSON");
         assert_eq!((&line["type"], &line["key"]), (&json!("request"), &json!(key)));
+    }
+
+    #[test]
+    fn servers_that_cannot_be_asked_are_announced() {
+        assert!(TraceLine::of_unseen(Some(0)).is_none());
+        let two = TraceLine::of_unseen(Some(2)).expect("a line");
+        assert!(two.text().starts_with("The requests to 2 other server(s) on this database"));
+        let unknown = TraceLine::of_unseen(None).expect("a line");
+        assert_eq!(json!(unknown.event), json!({ "type": "unseen", "count": null }));
     }
 
     #[test]

@@ -4,6 +4,9 @@
 //! running process reports its later commits (`objects::RecentShards`). A machine that falls silent or restarts takes
 //! that report with it, so nothing may be lost until a pass has begun after that and ended.
 //!
+//! Gateways come and go too often for that. Their last reports are kept, and their writes since then lie where the forecast
+//! puts new blobs, or have a repair task. So the figures hold until a paced pass, unless a drive is missing meanwhile.
+//!
 //! The groups may name blobs that have moved or were deleted. So they only raise the suspicion that objects are
 //! unreadable: a pass confirms it, and reports each such object as soon as it finds it.
 
@@ -24,10 +27,12 @@ pub(super) struct ClusterView {
     pub(super) lost: BTreeSet<DriveId>,
     pub(super) forecast: Vec<ClassForecast>,
     pub(super) active_domains: [usize; 2],
-    /// One for each process that answered; `None` from an older release.
+    /// One for each process that answered; `None` from an older release. This and the next two leave out `gateways`.
     pub(super) recent: Vec<Option<RecentShards>>,
     pub(super) answering: BTreeSet<NodeId>,
     pub(super) silent: BTreeSet<NodeId>,
+    /// The other nodes without drives or upkeep; `None` for one that did not answer.
+    pub(super) gateways: BTreeMap<NodeId, Option<RecentShards>>,
     /// The number of repair tasks, including those of deleted objects.
     pub(super) tasks: u64,
     /// Their smallest margin.
@@ -66,6 +71,7 @@ pub(super) struct CensusState {
     is_suspected: bool,
     /// For each other machine that is silent, the number of the first pass that covers all its commits.
     peers: BTreeMap<NodeId, Option<u64>>,
+    gateways: GatewayWrites,
     /// The number of the next pass.
     next: u64,
     /// Set from the request of a pass to its end.
@@ -76,6 +82,19 @@ pub(super) struct CensusState {
     ended: Duration,
     /// The durations of the last two passes.
     took: [Duration; 2],
+}
+
+/// What the gateways have written, also those that are gone. Its size does not grow with their number of starts.
+#[derive(Default)]
+struct GatewayWrites {
+    /// The sum of all their reports.
+    reported: RecentShards,
+    /// The start of each one that answered last time.
+    starts: BTreeMap<NodeId, Option<Revision>>,
+    /// The number of the first pass that covers what they may not have reported.
+    first_pass: u64,
+    /// The same, for such writes while a drive was missing.
+    first_pass_after_outage: u64,
 }
 
 impl CensusState {
@@ -95,13 +114,18 @@ impl CensusState {
             ..RedundancyReport::default()
         };
         let Some(last) = &self.last else { return (report, true) };
+        let gateways = &self.gateways;
+        let has_unreported = gateways.first_pass > last.number;
         let is_later = |at: fn(&RecentShards) -> Revision| {
-            view.recent.iter().any(|it| it.as_ref().is_none_or(|it| at(it) > last.revision))
+            has_unreported
+                || at(&gateways.reported) > last.revision
+                || view.recent.iter().any(|it| it.as_ref().is_none_or(|it| at(it) > last.revision))
         };
         let recent = || view.recent.iter().flatten();
         let margin = view.margin.filter(|_| is_later(|recent| recent.damaged));
         report.groups.clone_from(&last.groups);
         report.groups.extend(recent().flat_map(|recent| recent.after(last.revision)));
+        report.groups.extend(gateways.reported.after(last.revision));
         report.groups.extend(margin.map(|margin| domains.anywhere(margin.into())));
         report.under_replicated = last.lacking.max(margin.map_or(0, |_| view.tasks.max(1)));
         report.unrecoverable = view.unrecoverable.min(report.under_replicated);
@@ -122,10 +146,13 @@ impl CensusState {
             || last.conditions.is_adopting != *is_adopting
             || recent().any(|recent| recent.since > last.revision)
             || self.peers.values().flatten().any(|first| *first > last.number)
+            || gateways.first_pass_after_outage > last.number
             || (self.is_suspected && last.conditions.outage != *outage);
 
-        let is_changed = is_later(|recent| recent.changed) || !view.silent.is_empty();
-        let rest = self.rest(is_changed && (self.is_suspected || report.can_improve()));
+        let has_silent = !view.silent.is_empty() || view.gateways.values().any(Option::is_none);
+        let is_changed = is_later(|recent| recent.changed) || has_silent;
+        let may_improve = is_changed && (self.is_suspected || report.can_improve());
+        let rest = self.rest(may_improve || has_unreported);
         let is_due = report.is_uncounted || now >= self.ended + rest;
         report.is_uncounted |= *is_adopting;
         (report, is_due)
@@ -140,6 +167,27 @@ impl CensusState {
         }
         for (node, first) in &mut self.peers {
             *first = (!view.answering.contains(node)).then_some(first.unwrap_or(self.next));
+        }
+        self.observe_gateways(view);
+    }
+
+    fn observe_gateways(&mut self, view: &ClusterView) {
+        let gateways = &mut self.gateways;
+        let mut starts = BTreeMap::new();
+        for (node, recent) in &view.gateways {
+            starts.insert(*node, recent.as_ref().map(|recent| recent.since));
+            if let Some(recent) = recent {
+                gateways.reported.merge(recent);
+            }
+        }
+        // A new one counts too, because an earlier process of its node may have ended unseen.
+        if starts != gateways.starts {
+            gateways.starts = starts;
+            gateways.first_pass = self.next;
+        }
+        let DriveOutage { away, refilling } = &view.conditions.outage;
+        if !away.is_empty() || !refilling.is_empty() {
+            gateways.first_pass_after_outage = gateways.first_pass;
         }
     }
 
@@ -234,6 +282,60 @@ mod tests {
         }
         view.conditions.epoch += 1;
         assert!(is_counting(&mut state, &view));
+    }
+
+    fn gateway(since: u64, damaged: u64) -> BTreeMap<NodeId, Option<RecentShards>> {
+        let mut recent = RecentShards::default();
+        recent.since = Revision(since);
+        recent.damaged = Revision(damaged);
+        [(NodeId::new(9), Some(recent))].into()
+    }
+
+    #[test]
+    fn the_figures_hold_while_a_gateway_comes_and_goes_and_a_paced_pass_follows() {
+        let (mut state, mut view) = counted();
+        let silent = BTreeMap::from([(NodeId::new(9), None)]);
+        for gateways in [silent.clone(), gateway(11, 0), gateway(12, 0), silent, BTreeMap::new()] {
+            view.gateways = gateways;
+            assert!(!is_counting(&mut state, &view));
+            assert_eq!(state.judge(&view, NOW).0.tolerance().drives, 1);
+        }
+        let soon = NOW + Duration::from_secs(2);
+        assert!(state.judge(&view, soon).1);
+        let pass = state.begin();
+        finish(&mut state, pass);
+        assert!(!state.judge(&view, soon).1);
+    }
+
+    #[test]
+    fn the_repair_tasks_of_a_gateway_count_after_it_has_gone() {
+        for reported in [0, 11] {
+            let (mut state, mut view) = counted();
+            view.gateways = gateway(5, reported);
+            assert!(!is_counting(&mut state, &view));
+            view.gateways.clear();
+            view.margin = Some(0);
+            let (report, _) = state.judge(&view, NOW);
+            assert_eq!((report.under_replicated, report.tolerance().drives), (1, 0));
+        }
+    }
+
+    #[test]
+    fn a_gateway_that_goes_while_a_drive_is_away_needs_a_pass() {
+        let (mut state, mut view) = counted();
+        view.gateways = gateway(5, 0);
+        view.conditions.outage.away = drives(1..=1);
+        state.judge(&view, NOW);
+        let early = state.begin();
+        finish(&mut state, early);
+        assert!(!is_counting(&mut state, &view));
+        view.gateways.clear();
+        assert!(is_counting(&mut state, &view));
+        view.conditions.outage = DriveOutage::default();
+        assert!(is_counting(&mut state, &view));
+        let late = state.begin();
+        finish(&mut state, late);
+        assert!(!is_counting(&mut state, &view));
     }
 
     #[test]

@@ -183,6 +183,17 @@ impl ServerHealth {
         // The nodes of `dev` are folders of one machine.
         let is_cluster = self.node.strong_count() > 0;
         let own = Some(self.engine.recent_shards());
+        let with_drives: BTreeSet<_> = layout.drives.iter().map(|drive| drive.node).collect();
+        let (silent, silent_gateways): (BTreeSet<NodeId>, BTreeSet<NodeId>) =
+            peers.silent.iter().partition(|node| with_drives.contains(*node));
+        // No forecast covers the moves of a node on duty, and an older release reports nothing.
+        let is_machine = |(node, recent): &(NodeId, Option<_>)| {
+            with_drives.contains(node) || peers.on_duty.contains(node) || recent.is_none()
+        };
+        let answers = peers.recent_shards.clone().into_iter();
+        let (answers, mut gateways): (BTreeMap<_, _>, BTreeMap<_, _>) =
+            answers.partition(is_machine);
+        gateways.extend(silent_gateways.into_iter().map(|node| (node, None)));
         ClusterView {
             lost: &(&away | &refilling) | &doubtful,
             forecast: self.engine.forecast(&away),
@@ -193,9 +204,10 @@ impl ServerHealth {
                 domains: DriveDomains::of(&layout),
                 outage: DriveOutage { away, refilling },
             },
-            recent: peers.recent_shards.values().cloned().chain([own]).collect(),
-            answering: peers.recent_shards.keys().copied().collect(),
-            silent: peers.silent.clone(),
+            answering: answers.keys().copied().collect(),
+            recent: answers.into_values().chain([own]).collect(),
+            silent,
+            gateways,
             tasks: figures.under_replicated,
             margin: figures
                 .smallest_margin
@@ -230,6 +242,8 @@ impl ServerHealth {
     fn keyring(&self, nodes: &[NodeReport], peers: &PeerDamage, is_blocked: bool) -> KeyringReport {
         let mut others = self.keyring_holders.lock().unwrap_or_else(PoisonError::into_inner);
         others.extend(peers.keyring_holders.clone());
+        // Only nodes with drives are looked up, and gateways come and go.
+        others.retain(|id, _| nodes.iter().any(|node| node.id == *id));
         let is_missing = self.keyring.keychain().keyring().is_none();
         KeyringReport {
             path: self.keyring.path().display().to_string(),

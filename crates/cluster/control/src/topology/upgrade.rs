@@ -96,7 +96,7 @@ impl Operation for GetUpgrade {
             speaks: node.facts.speaks,
         });
         let nodes: Vec<_> = members.collect();
-        let unseen_gateways = unseen_sessions(control, &nodes).await?.len();
+        let unseen_gateways = unseen_sessions(control, &ids(&nodes)).await?.len();
         Ok(UpgradeStatus { cluster, possible, nodes, unseen_gateways })
     }
 }
@@ -115,7 +115,8 @@ impl Operation for FinalizeUpgrade {
         let used = version::finalize(&records(control), control.store.speaks, &lock_out).await?;
         if used > before.cluster {
             // An older program that kept writing would ignore versions and locks. It refuses the store at its next start.
-            for session in unseen_sessions(control, &before.nodes).await?.into_values().flatten() {
+            let unseen = unseen_sessions(control, &ids(&before.nodes)).await?;
+            for session in unseen.into_values().flatten() {
                 control.kv.end_session(session).await?;
             }
         }
@@ -140,10 +141,14 @@ fn records(control: &Control) -> Records {
     Records::new(control.kv.clone(), control.runtime.clone(), control.writer.clone())
 }
 
+fn ids(nodes: &[NodeVersion]) -> Vec<NodeId> {
+    nodes.iter().map(|node| node.id).collect()
+}
+
 /// The open writer sessions of servers that are not members, by server. Only an outside store can have any.
-async fn unseen_sessions(
+pub(crate) async fn unseen_sessions(
     control: &Control,
-    members: &[NodeVersion],
+    members: &[NodeId],
 ) -> Result<BTreeMap<NodeId, Vec<SessionId>>, KvError> {
     let mut unseen: BTreeMap<NodeId, Vec<SessionId>> = BTreeMap::new();
     if !control.store.whereabouts.now().is_outside {
@@ -153,7 +158,7 @@ async fn unseen_sessions(
         if let owner @ SessionOwner::Node(id) = SessionOwner::of(&session)
             && session.ended.is_none()
             && owner != control.owner
-            && members.iter().all(|member| member.id != id)
+            && !members.contains(&id)
         {
             unseen.entry(id).or_default().push(session.id);
         }

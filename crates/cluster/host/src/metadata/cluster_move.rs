@@ -24,7 +24,7 @@ use super::{Engine, Location, Marker, MetadataUrl, SessionOwner, Whereabouts, mo
 use crate::records::{commit_alone, mark_moved};
 
 /// The end of the label of a move's session.
-const PURPOSE: &str = "moves the metadata";
+pub(super) const PURPOSE: &str = "moves the metadata";
 /// A machine holds its writes for this long, unless the move ends. The copying machine gives up sooner.
 const HOLD_MAX: Duration = Duration::from_secs(45);
 const LOOK: Duration = Duration::from_secs(2);

@@ -5,6 +5,7 @@
 mod choice;
 pub mod cluster_move;
 mod convert;
+mod ended_sessions;
 mod location;
 mod marker;
 pub mod moved;
@@ -32,6 +33,7 @@ pub use choice::wanted;
 pub(crate) use choice::{REPLICAS_MAX, Unclear, odd_at_most, other_engine};
 pub use convert::copy_at_rest;
 pub(crate) use convert::{Conversion, Step, remove_tree};
+pub use ended_sessions::EndedSessions;
 pub use location::{Location, Whereabouts};
 pub use marker::{Engine, MARKER, Marker, NotMarked, read_file};
 pub(crate) use marker::{remove as remove_marker, write_file};

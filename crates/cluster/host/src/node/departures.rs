@@ -24,16 +24,12 @@ const FULL_LOOK: Duration = Duration::from_secs(60);
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// A removal is final, so a few missed rounds of gossip must not cause one.
 const SILENCE_MIN: Duration = Duration::from_secs(10);
-/// Each start adds two writer sessions, none is ever deleted, and about 49,000 fit into a message between machines.
-/// Ephemeral gateways stop joining well before that, so that permanent machines can always start.
-const SESSIONS_REFUSED: usize = 30_000;
-const SESSIONS_WARNED: usize = 20_000;
 
 /// The worker that removes the nodes of ephemeral gateways that are gone.
 pub struct DepartedGateways {
     node: Arc<Node>,
     records: Records,
-    patience: Duration,
+    repair_after: Duration,
     /// When each silent node was first found so, on the monotonic clock.
     silent_since: BTreeMap<NodeId, Duration>,
     /// The permanent nodes of the last look, whose silence needs no further one.
@@ -48,7 +44,7 @@ impl DepartedGateways {
         Self {
             node,
             records,
-            patience: repair_after.clamp(SILENCE_MIN, SILENCE_MAX),
+            repair_after,
             permanent: BTreeSet::new(),
             silent_since: BTreeMap::new(),
             last_step: Duration::ZERO,
@@ -83,8 +79,7 @@ impl DepartedGateways {
             let own = open.get(&id).map(Vec::as_slice).unwrap_or_default();
             let has_stopped = state != NodeState::Joining && own.is_empty();
             let since = self.silent_since.get(&id);
-            let patience = if state == NodeState::Joining { SILENCE_MAX } else { self.patience };
-            let is_lost = since.is_some_and(|since| now >= *since + patience);
+            let is_lost = since.is_some_and(|it| now >= *it + patience(state, self.repair_after));
             if state.is_trusted() && !has_stopped && !is_lost {
                 continue;
             }
@@ -98,25 +93,16 @@ impl DepartedGateways {
             }
         }
         nodes::forget_ephemeral(&self.records).await?;
-        anyhow::ensure!(
-            sessions.len() < SESSIONS_WARNED,
-            "the metadata has {} writer sessions, and admits no ephemeral gateway from {SESSIONS_REFUSED} on: find out \
-             why gateways restart, or use permanent ones",
-            sessions.len()
-        );
         Ok(())
     }
 }
 
-/// Refuses another ephemeral gateway once the metadata has too many writer `sessions`.
-pub(super) fn check_room(sessions: usize) -> Result<(), String> {
-    if sessions < SESSIONS_REFUSED {
-        return Ok(());
+/// How long a gateway may be silent. One that is still starting has not begun to gossip.
+fn patience(state: NodeState, repair_after: Duration) -> Duration {
+    match state {
+        NodeState::Joining => SILENCE_MAX,
+        _ => repair_after.clamp(SILENCE_MIN, SILENCE_MAX),
     }
-    Err(format!(
-        "the metadata has {sessions} writer sessions, and each start adds two that stay. The rest is kept for permanent \
-         machines: start this gateway with --role gateway and a lasting --meta instead of --ephemeral"
-    ))
 }
 
 fn open_sessions(sessions: &[SessionInfo]) -> BTreeMap<NodeId, Vec<SessionId>> {
@@ -178,4 +164,16 @@ async fn is_member(kv: &dyn Kv, id: NodeId) -> Result<bool, KvError> {
     let key = control::NODE.key(&[&id])?;
     let found = control::read::<Recorded>(kv, &key).await?;
     Ok(found.is_some_and(|(node, _)| node.state.is_trusted()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_short_repair_after_removes_no_gateway_that_starts_or_misses_a_beat() {
+        let seconds = |state, after| patience(state, Duration::from_secs(after)).as_secs();
+        assert_eq!([0, 30, 600].map(|after| seconds(NodeState::Active, after)), [10, 30, 60]);
+        assert_eq!(seconds(NodeState::Joining, 0), 60);
+    }
 }

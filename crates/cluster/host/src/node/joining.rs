@@ -25,7 +25,6 @@ use tenancy::Keychain;
 use tokio::sync::OnceCell;
 use types::{ClusterId, DriveId, NodeId, UnixMillis};
 
-use super::departures;
 use super::files::{Facts, NodeFiles, Reach, everything};
 use crate::home::{KEYS, MachineFiles};
 use crate::metadata::{Engine, Marker, Whereabouts};
@@ -199,10 +198,6 @@ impl Door {
             is_ephemeral: knock.is_ephemeral,
         };
         self.check_old_drives(&knock.old_drives).await?;
-        if knock.is_ephemeral {
-            let sessions = self.invitations.records.kv().sessions().await;
-            departures::check_room(sessions.map_err(|error| error.to_string())?.len())?;
-        }
         let request = JoinRequest { node: knock.node, facts, csr: knock.csr };
         let tokens = self.invitations.tokens().await.map_err(|error| error.to_string())?;
         let joined = tokens.redeem(&token, &request).await;

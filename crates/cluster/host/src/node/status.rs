@@ -129,6 +129,8 @@ pub struct PeerDamage {
     pub recent_shards: BTreeMap<NodeId, Option<RecentShards>>,
     /// The nodes that did not answer.
     pub silent: BTreeSet<NodeId>,
+    /// The nodes that repair and move shards.
+    pub on_duty: BTreeSet<NodeId>,
     /// Unreadable blobs in their shares.
     pub unrecoverable: u64,
     /// The places that hold the keyring, for each node that answered; `None` from an older release.
@@ -139,13 +141,14 @@ pub struct PeerDamage {
 #[runtime::boxed]
 pub async fn damage_of_others(node: &Node, patience: Duration) -> PeerDamage {
     let answers = node.peer_statuses(patience).await;
-    let on_duty = answers.values().filter(|status| status.does_upkeep());
+    let on_duty = || answers.iter().filter(|(_, status)| status.does_upkeep());
     let known = node.directory.addresses().into_keys();
     PeerDamage {
         recent_shards: answers.iter().map(|(id, it)| (*id, it.recent_shards.clone())).collect(),
         silent: known.filter(|id| !answers.contains_key(id)).collect(),
         smallest_margin: answers.values().filter_map(|status| status.smallest_margin).min(),
-        unrecoverable: on_duty.filter_map(|status| status.unrecoverable).sum(),
+        on_duty: on_duty().map(|(id, _)| *id).collect(),
+        unrecoverable: on_duty().filter_map(|(_, status)| status.unrecoverable).sum(),
         keyring_holders: answers.into_iter().map(|(id, it)| (id, it.keyring_holders)).collect(),
     }
 }

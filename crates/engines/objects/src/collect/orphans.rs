@@ -3,7 +3,7 @@
 //! A shard without a record is either of a write that has not committed yet, or garbage for ever. It is garbage when
 //! the writer session in its blob's id was ended by a commit before the record was looked up: no batch of that
 //! session could commit afterwards, and records of blobs are made by their own session alone. A session that
-//! nobody knows says nothing, and neither does age.
+//! is neither listed nor [forgotten](kv::forgotten) says nothing, and neither does age.
 //!
 //! A shard whose record exists and does not name it is the rest of a repair: one that failed, or one that replaced it.
 //! It is not deleted, but filed, in a batch that raises the revision of the blob's record: a repair that was about
@@ -12,7 +12,8 @@
 
 use std::collections::HashMap;
 
-use kv::{Batch, Guard, Write};
+use kv::forgotten::is_forgotten;
+use kv::{Batch, Guard, Key, Write};
 use net::ShardHeader;
 use object_records::blob::{self, Blob};
 use object_records::garbage::{self, Candidate, Garbage};
@@ -72,8 +73,7 @@ impl OrphanJudge {
         let key = blob::key(home, blob);
         let found = engine.inner.kv.get(&key).await?;
         let Some(found) = found else {
-            let ended = self.sessions.get(&blob.session).copied().unwrap_or(false);
-            if !ended || !self.on {
+            if !self.on || !self.stays_absent(&key, blob.session).await? {
                 return Ok(Orphan::Kept);
             }
             return Ok(match engine.inner.carrier.delete(drive, header.id).await {
@@ -106,5 +106,15 @@ impl OrphanJudge {
             // A repair was faster, or the collector: the next pass sees it.
             Verdict::Conflict(_) => Orphan::Kept,
         })
+    }
+
+    /// Whether `writer` can never commit the record at `key`, which a look-up has just not found.
+    async fn stays_absent(&self, key: &Key, writer: SessionId) -> Result<bool, Failure> {
+        if let Some(has_ended) = self.sessions.get(&writer) {
+            return Ok(*has_ended);
+        }
+        // The proof of the end must precede the look-up, so that is repeated.
+        let kv = &*self.engine.inner.kv;
+        Ok(is_forgotten(kv, writer).await? && kv.get(key).await?.is_none())
     }
 }

@@ -109,11 +109,12 @@ impl Engine {
     /// Finds out whether somebody has ended the writer session: then open reads keep nothing from being collected.
     async fn check_session(&self) -> Result<(), Failure> {
         let sessions = self.inner.kv.sessions().await?;
-        let has_ended =
-            |session: &SessionInfo| session.id == self.session() && session.ended.is_some();
-        match sessions.iter().any(has_ended) {
-            true => Err(self.fence()),
-            false => Ok(()),
+        // A process that was suspended for long finds its session forgotten.
+        let is_open =
+            |session: &SessionInfo| session.id == self.session() && session.ended.is_none();
+        match sessions.iter().any(is_open) {
+            true => Ok(()),
+            false => Err(self.fence()),
         }
     }
 

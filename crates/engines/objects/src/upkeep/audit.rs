@@ -15,6 +15,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use kv::Batch;
+use kv::forgotten::is_forgotten;
 use net::{ShardError, ShardId};
 use object_check::{Copies, Counts, Problem, Unnamed};
 use object_records::blob::{self, Blob};
@@ -71,8 +72,12 @@ pub struct Tally {
 
 impl Tally {
     fn add(&mut self, bytes: u64) {
-        self.shards += 1;
-        self.bytes += bytes;
+        self.merge(Self { shards: 1, bytes });
+    }
+
+    fn merge(&mut self, other: Self) {
+        self.shards += other.shards;
+        self.bytes += other.bytes;
     }
 }
 
@@ -144,13 +149,16 @@ impl Engine {
         let mut strays = Strays::default();
         // As they are now: a session that had ended before its blob is looked up below will never commit.
         let sessions = self.inner.kv.sessions().await?;
-        let mut ended: HashMap<SessionId, bool> =
+        let ended: HashMap<SessionId, bool> =
             sessions.into_iter().map(|session| (session.id, session.ended.is_some())).collect();
         let switch = self.inner.kv.get(&hold::switch_key()).await?;
         let switch = switch.and_then(|found| Switch::decode(&found.value).ok());
-        if let Some(Switch { orphans: Orphans::Off, adoption: Some(adoption), .. }) = switch {
-            ended.retain(|session, has_ended| !(*has_ended && adoption.writers.contains(session)));
-        }
+        // They were open in a restored backup, so their records may be lost although they have ended.
+        let restored = match switch {
+            Some(Switch { orphans: Orphans::Off, adoption: Some(it), .. }) => it.writers,
+            _ => BTreeSet::new(),
+        };
+        let mut unlisted: HashMap<SessionId, Tally> = HashMap::new();
         let (mut unnamed, mut lookups) = (copies.unnamed(), FuturesUnordered::new());
         loop {
             for Unnamed { drive, id, bytes } in unnamed.by_ref().take(LOOKUPS - lookups.len()) {
@@ -162,13 +170,20 @@ impl Engine {
                 Some(Named::Usable) => strays.usable.add(bytes),
                 Some(Named::NotThisCopy) => strays.collectable.add(bytes),
                 Some(Named::NoRecord) => match ended.get(&id.blob.session) {
-                    Some(true) => strays.collectable.add(bytes),
-                    Some(false) => strays.in_flight.add(bytes),
-                    None => {
-                        strays.unknown.add(bytes);
-                        strays.unknown_sessions.insert(id.blob.session);
+                    Some(true) if !restored.contains(&id.blob.session) => {
+                        strays.collectable.add(bytes);
                     }
+                    Some(false) => strays.in_flight.add(bytes),
+                    _ => unlisted.entry(id.blob.session).or_default().add(bytes),
                 },
+            }
+        }
+        for (session, tally) in unlisted {
+            if !restored.contains(&session) && is_forgotten(&*self.inner.kv, session).await? {
+                strays.collectable.merge(tally);
+            } else {
+                strays.unknown.merge(tally);
+                strays.unknown_sessions.insert(session);
             }
         }
         Ok(strays)
@@ -207,6 +222,7 @@ impl Engine {
                 Some(info) if info.ended.is_some() => continue,
                 // It has been opened meanwhile, by whoever is settling beside us.
                 Some(_) => {}
+                None if is_forgotten(&*self.inner.kv, *session).await? => continue,
                 None => {
                     let label = "unknown since metadata was restored";
                     self.inner.kv.open_session(*session, label, self.now()).await?;

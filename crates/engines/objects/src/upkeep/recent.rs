@@ -35,6 +35,17 @@ impl RecentShards {
         })
     }
 
+    /// Adds the commits of another process. [`Self::since`] stays.
+    pub fn merge(&mut self, other: &Self) {
+        self.changed = self.changed.max(other.changed);
+        self.damaged = self.damaged.max(other.damaged);
+        for (spread, drives) in &other.placed {
+            for (drive, revision) in drives {
+                self.place(ShardGroup { spread: *spread, drives: [*drive].into() }, *revision);
+            }
+        }
+    }
+
     fn place(&mut self, group: ShardGroup, revision: Revision) {
         let known = self.placed.iter().position(|(spread, _)| *spread == group.spread);
         let index = known.unwrap_or_else(|| {

@@ -12,6 +12,7 @@ use objects::{Audit, Engine, Orphan, Tally};
 use types::{BatchId, BlobId, DriveId, Revision, SessionId, UnixMillis};
 
 use crate::collect::{collect, commit, judge_all, lone_shard};
+use crate::repair::Crew;
 use crate::support::*;
 
 async fn audit(engine: &Engine) -> (Audit, Vec<Problem>) {
@@ -116,6 +117,47 @@ async fn what_a_restore_leaves_is_kept_until_it_is_settled() {
     judged.sort_by_key(|orphan| format!("{orphan:?}"));
     assert_eq!(judged, [Orphan::Deleted, Orphan::Deleted, Orphan::Kept]);
     assert_eq!(world.get("a").await, Some(content));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_forgotten_session_has_ended_unless_a_restore_has_ended_it() {
+    let world = World::new().await;
+    let [plain, restored, unknown] = [77, 78, 79].map(SessionId::new);
+    let mut forgetting = Batch::default();
+    for session in [plain, restored] {
+        world.kv.open_session(session, "a gateway", UnixMillis(0)).await.expect("opened");
+        world.kv.end_session(session).await.expect("ended");
+        forgetting.forget_session(session).expect("has a mark");
+    }
+    for session in [plain, restored, unknown] {
+        lone_shard(&world, BlobId { session, sequence: 1 }).await;
+    }
+    let adoption = Some(hold::Adoption { writers: [restored].into(), ..Default::default() });
+    let switch = Switch { v: 1, orphans: Orphans::Off, reason: "restored".to_owned(), adoption };
+    forgetting.put(hold::switch_key(), switch.encode());
+    commit(&world, forgetting).await;
+    let (found, problems) = audit(&world.engine).await;
+    assert_eq!(problems, []);
+    assert_eq!(found.strays.collectable.shards, 1);
+    assert_eq!(found.strays.unknown_sessions, [restored, unknown].into());
+    assert_eq!(judge_all(&world, &world.engine).await, [Orphan::Kept; 3]);
+
+    world.engine.settle_strays_of(&[restored].into()).await.expect("settled");
+    let mut judged = judge_all(&world, &world.engine).await;
+    judged.sort_by_key(|orphan| format!("{orphan:?}"));
+    assert_eq!(judged, [Orphan::Deleted, Orphan::Deleted, Orphan::Kept]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_process_whose_session_is_forgotten_notices_its_end() {
+    let world = World::new().await;
+    world.kv.end_session(world.engine.session()).await.expect("ended");
+    let mut forgetting = Batch::default();
+    forgetting.forget_session(world.engine.session()).expect("has a mark");
+    commit(&world, forgetting).await;
+    assert!(Crew::of(&world.engine).try_run("oldest-read", 1).await.is_err());
+    let fenced = futures::FutureExt::now_or_never(world.engine.fenced());
+    assert!(fenced.is_some());
 }
 
 /// What a process held that was killed ends with its session, and not before.

@@ -134,6 +134,10 @@ pub(super) fn put_decided(changes: &mut Changes, decided: &Decided, table: &Sess
             changes.push((outcome_key(id), None));
         }
     }
+    for session in &decided.forgotten {
+        changes.push((session_key(*session), None));
+        changes.extend(table.outcomes(*session).map(|id| (outcome_key(id), None)));
+    }
 }
 
 /// Makes a group's outcomes known to those that ask in memory.
@@ -144,6 +148,7 @@ pub(super) fn publish(decided: &mut Decided, table: &mut SessionTable) {
         decided.outcomes.retain(|batch, _| batch.session != id || batch.sequence >= floor);
         table.forget_below(id, floor);
     }
+    decided.forgotten.iter().for_each(|id| table.remove(*id));
     for (id, memo) in std::mem::take(&mut decided.outcomes) {
         table.remember(id, memo);
     }

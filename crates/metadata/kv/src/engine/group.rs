@@ -2,7 +2,7 @@
 //! the group changed, and the writes that come of it. Pure but for the reads; the engine makes it real.
 
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Bound;
 
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use super::history::Change;
 use super::sessions::{Memo, Seen, SessionRecord, Sessions, WINDOW_SLOTS};
 use crate::{
     Batch, BatchTooLarge, Event, Guard, Key, KeyRange, KvError, Outcome, SessionInfo, Versioned,
-    Write, decode_counter, encode_counter,
+    Write, decode_counter, encode_counter, forgotten,
 };
 
 /// What is stored when a group begins.
@@ -105,6 +105,7 @@ pub struct Group<'a, B> {
     /// The highest sequence of this group in each slot of a session's window.
     slots: HashMap<(SessionId, u64), u64>,
     sessions: BTreeMap<SessionId, SessionRecord>,
+    forgotten: BTreeSet<SessionId>,
     /// Newest ended sessions whose outcomes are kept when another one ends, and all ended ones whose outcomes are kept
     /// now, with the commits that ended them.
     windows: Option<(usize, Vec<(Revision, SessionId)>)>,
@@ -125,6 +126,8 @@ pub struct Decided {
     pub outcomes: BTreeMap<BatchId, Memo>,
     /// New and changed sessions.
     pub sessions: BTreeMap<SessionId, SessionRecord>,
+    /// Sessions to remove with all their outcomes. None is among `sessions`, or has one of `outcomes`.
+    pub forgotten: BTreeSet<SessionId>,
     /// For watchers.
     pub changes: Vec<Change>,
     /// Batches that committed.
@@ -161,6 +164,7 @@ impl<'a, B: Base> Group<'a, B> {
             outcomes: BTreeMap::new(),
             slots: HashMap::new(),
             sessions: BTreeMap::new(),
+            forgotten: BTreeSet::new(),
             windows: None,
             changes: Vec::new(),
             commits: 0,
@@ -200,6 +204,7 @@ impl<'a, B: Base> Group<'a, B> {
             records,
             outcomes: self.outcomes,
             sessions: self.sessions,
+            forgotten: self.forgotten,
             changes: self.changes,
             commits: self.commits,
         }
@@ -207,12 +212,17 @@ impl<'a, B: Base> Group<'a, B> {
 
     /// A session, as the group leaves it.
     pub fn session(&self, id: SessionId) -> Option<&SessionRecord> {
+        if self.forgotten.contains(&id) {
+            return None;
+        }
         self.sessions.get(&id).or_else(|| self.table.record(id))
     }
 
     /// What became of a batch that was handed in before: as if each batch of the group had been one by itself.
     pub fn decided(&self, id: BatchId) -> Option<Outcome> {
-        if self.sessions.get(&id.session).is_some_and(|record| id.sequence < record.floor) {
+        if self.forgotten.contains(&id.session)
+            || self.sessions.get(&id.session).is_some_and(|record| id.sequence < record.floor)
+        {
             return Some(Outcome::Unknown);
         }
         let newest = self.slots.get(&(id.session, id.sequence % WINDOW_SLOTS));
@@ -238,8 +248,14 @@ impl<'a, B: Base> Group<'a, B> {
     /// # Errors
     /// When nothing came of it: it breaks a limit, or what it relies on cannot be read.
     pub fn commit(&mut self, id: BatchId, batch: Batch) -> Result<Outcome, Refused> {
-        if self.session(id.session).is_none_or(|record| record.info.ended.is_some()) {
-            return Ok(Outcome::Fenced);
+        if !self.is_open(id.session) {
+            let has_lost_outcomes = self.is_forgotten(id.session)?;
+            return Ok(if has_lost_outcomes { Outcome::Unknown } else { Outcome::Fenced });
+        }
+        let to_forget: Vec<SessionId> = batch.forgotten_sessions().collect();
+        if let Some(open) = to_forget.iter().find(|session| self.is_open(**session)) {
+            let why = format!("the session {open} is to be forgotten, and has not ended");
+            return Err(KvError::Corrupt(why).into());
         }
         for (index, guard) in batch.guards.iter().enumerate() {
             if !self.holds(guard, &batch.writes)? {
@@ -254,7 +270,28 @@ impl<'a, B: Base> Group<'a, B> {
             return Err(crowded().into());
         }
         self.apply(stage, bytes, revision);
+        for session in to_forget {
+            self.forget_session(session);
+        }
         Ok(self.remember(id, Memo::Committed(revision)))
+    }
+
+    fn is_open(&self, id: SessionId) -> bool {
+        self.session(id).is_some_and(|record| record.info.ended.is_none())
+    }
+
+    fn is_forgotten(&mut self, id: SessionId) -> Result<bool, Refused> {
+        Ok(self.session(id).is_none() && self.cell(&forgotten::mark(id)?)?.revision.is_some())
+    }
+
+    /// Leaves the group as if it had begun without the session: replicas cut the same entries into different groups.
+    fn forget_session(&mut self, id: SessionId) {
+        self.sessions.remove(&id);
+        self.outcomes.retain(|batch, _| batch.session != id);
+        if let Some((_, ended)) = &mut self.windows {
+            ended.retain(|(_, session)| *session != id);
+        }
+        self.forgotten.insert(id);
     }
 
     /// Opens a session.
@@ -263,9 +300,9 @@ impl<'a, B: Base> Group<'a, B> {
         id: SessionId,
         label: String,
         now: UnixMillis,
-    ) -> Result<(), KvError> {
-        if self.session(id).is_some() {
-            return Err(KvError::Unavailable(format!("the session id {id} is taken")));
+    ) -> Result<(), Refused> {
+        if self.session(id).is_some() || self.is_forgotten(id)? {
+            return Err(KvError::Unavailable(format!("the session id {id} is taken")).into());
         }
         let info = SessionInfo {
             id,
@@ -325,7 +362,7 @@ impl<'a, B: Base> Group<'a, B> {
         let mut record = self
             .session(id)
             .cloned()
-            .ok_or_else(|| KvError::Unavailable(format!("the session {id} was never opened")))?;
+            .ok_or_else(|| KvError::Unavailable(format!("the session {id} is unknown")))?;
         let whole =
             BatchId { session: id, sequence: 0 }..=BatchId { session: id, sequence: u64::MAX };
         let newest = self.outcomes.range(whole).next_back().map_or(0, |(batch, _)| batch.sequence);

@@ -75,7 +75,7 @@ pub enum Seen {
 
 /// The sessions that a group is evaluated against.
 pub trait Sessions {
-    /// One of them; `None` when it was never opened.
+    /// One of them; `None` when it was never opened, or is forgotten.
     fn record(&self, id: SessionId) -> Option<&SessionRecord>;
 
     /// What is known of a batch; of an unknown session nothing ever was.
@@ -165,6 +165,11 @@ impl SessionTable {
         if floor > session.record.info.last_sequence {
             session.window = Vec::new();
         }
+    }
+
+    /// Drops a session with its outcomes.
+    pub fn remove(&mut self, id: SessionId) {
+        self.sessions.remove(&id);
     }
 
     /// The batches of a session whose outcomes are kept.

@@ -77,6 +77,7 @@ impl State {
         }
         self.raise(slices, decided.revision);
         decided.sessions.into_values().for_each(|record| self.sessions.put(record));
+        decided.forgotten.into_iter().for_each(|id| self.sessions.remove(id));
         for (id, memo) in decided.outcomes {
             self.sessions.remember(id, memo);
         }
@@ -259,7 +260,7 @@ impl Kv for Memory {
         label: &str,
         now: UnixMillis,
     ) -> Result<(), KvError> {
-        self.decide(Slices::ALL, |group| group.open_session(id, label.to_owned(), now))
+        self.decide(Slices::ALL, |group| Ok(group.open_session(id, label.to_owned(), now)?))
     }
 
     async fn report_oldest_read(&self, id: SessionId, oldest: Revision) -> Result<(), KvError> {

@@ -12,6 +12,7 @@ use super::mismatched;
 use super::reader::RemoteReader;
 use super::watcher::RemoteWatcher;
 use crate::engine::{Demand, Done};
+use crate::forgotten::is_forgotten;
 use crate::line::Peers;
 use crate::{
     Batch, Direction, Import, Key, KeyRange, Kv, KvError, KvStatus, Outcome, Page, Reader,
@@ -98,6 +99,7 @@ impl Client {
                         return Ok(Done::Unit);
                     }
                     Some(_) => return Err(refusal),
+                    None if is_forgotten(self, *id).await.unwrap_or(false) => return Err(refusal),
                     None => {}
                 },
                 Demand::ReportOldestRead { id, .. } | Demand::EndSession { id } => {

@@ -121,6 +121,8 @@ static CHECKS: &[(&str, Check)] = checks![
     sessions::ending_again_gives_the_same_revision,
     sessions::ids_are_never_used_again,
     sessions::outcomes_outlive_their_session,
+    sessions::a_forgotten_session_stays_ended,
+    sessions::an_open_session_is_not_forgotten,
     sessions::the_oldest_read_only_rises,
     sessions::an_end_is_ordered_with_commits,
     sessions::batches_in_flight_when_many_sessions_end,

@@ -1,5 +1,6 @@
 //! Writer sessions: the fence that collection rests on.
 
+use kv::forgotten::is_forgotten;
 use kv::{Batch, Outcome, SessionInfo};
 use types::{BatchId, Revision, SessionId, UnixMillis};
 
@@ -76,6 +77,51 @@ pub(super) async fn outcomes_outlive_their_session(client: &Client) {
     client.store.end_session(session).await.expect("ends");
     let again = client.store.commit(id, batch(1)).await.expect("the store answers");
     assert_eq!(again, first, "what committed before the end was not fenced by it");
+}
+
+fn forgetting(sessions: &[SessionId]) -> Batch {
+    let mut batch = Batch::default();
+    for session in sessions {
+        batch.forget_session(*session).expect("has a mark");
+    }
+    batch
+}
+
+pub(super) async fn a_forgotten_session_stays_ended(client: &Client) {
+    let store = &*client.store;
+    // Stores keep the outcomes of the last two that ended, so the first has none left.
+    let sessions = [90, 91, 92].map(SessionId::new);
+    for session in sessions {
+        another(client, session.get()).await;
+        let first = store.commit(BatchId { session, sequence: 1 }, batch(session.get())).await;
+        assert!(matches!(first, Ok(Outcome::Committed(_))), "{first:?}");
+        store.end_session(session).await.expect("ends");
+        assert!(!is_forgotten(store, session).await.expect("the store answers"));
+    }
+    client.must(forgetting(&sessions)).await;
+    client.must(forgetting(&sessions)).await;
+    for session in sessions {
+        assert!(is_forgotten(store, session).await.expect("the store answers"));
+        assert!(store.open_session(session, "thief", UnixMillis(0)).await.is_err());
+        for sequence in [1, 2] {
+            let late = store.commit(BatchId { session, sequence }, batch(sequence)).await;
+            assert_eq!(late.expect("the store answers"), Outcome::Unknown);
+        }
+    }
+    assert_eq!(client.all(&under(b"s")).await.len(), sessions.len());
+    // An end makes stores rewrite the sessions that ended before it.
+    let later = another(client, 93).await;
+    store.end_session(later).await.expect("ends");
+    let listed = store.sessions().await.expect("the store answers");
+    assert_eq!(Vec::from_iter(listed.iter().map(|it| it.id)), [later, client.session]);
+}
+
+pub(super) async fn an_open_session_is_not_forgotten(client: &Client) {
+    let session = another(client, 94).await;
+    let refused = client.try_commit(forgetting(&[session])).await;
+    assert!(!matches!(refused, Ok(Outcome::Committed(_))), "{refused:?}");
+    assert!(!is_forgotten(&*client.store, session).await.expect("the store answers"));
+    assert_eq!(info(client, session).await.ended, None);
 }
 
 pub(super) async fn the_oldest_read_only_rises(client: &Client) {

@@ -75,6 +75,13 @@ impl Workload {
         if index % TERM == 5 && index > TERM {
             demands.push(Demand::EndSession { id: SessionId::new(index / TERM) });
         }
+        // Every other session, right after its end.
+        if index % (2 * TERM) == TERM + 6 {
+            let mut batch = Batch::default();
+            batch.forget_session(SessionId::new(index / TERM)).expect("has a mark");
+            let id = BatchId { session, sequence: 10 * index + 9 };
+            demands.push(Demand::Commit { id, batch });
+        }
         if index.is_multiple_of(13) {
             demands.push(Demand::ReportOldestRead { id: session, oldest: Revision(index / 2) });
         }

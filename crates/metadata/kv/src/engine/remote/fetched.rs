@@ -8,7 +8,7 @@ use types::{BatchId, Revision, SessionId, limits};
 
 use crate::engine::sessions::seen_in_slot;
 use crate::engine::{Base, Decided, Demand, Done, Group, Memo, Seen, SessionRecord, Sessions};
-use crate::{Batch, Guard, Key, KeyRange, KvError, Slices, Write};
+use crate::{Batch, Guard, Key, KeyRange, KvError, Slices, Write, forgotten};
 
 /// Keys that are fetched at first of a range that must be empty: those that the group itself deletes do not count.
 const EMPTY_RANGE_KEYS: usize = 8;
@@ -122,8 +122,7 @@ pub struct Fetched {
     pub records: HashMap<Key, Option<(Revision, Option<Bytes>)>>,
     /// Ranges that were asked for.
     pub ranges: BTreeMap<KeyRange, FetchedRange>,
-    /// Sessions that were asked for; `None` when it was never opened. Their last sequences are kept up with every
-    /// group.
+    /// Sessions that were asked for; `None` when there is none. Their last sequences are kept up with every group.
     pub sessions: HashMap<SessionId, Option<SessionRecord>>,
     /// What lies in the slots that were asked for: the highest sequence there that has an outcome.
     pub slots: HashMap<BatchId, Option<(u64, Memo)>>,
@@ -135,6 +134,18 @@ impl Fetched {
     /// Nothing yet, at this revision.
     pub fn at(revision: Revision) -> Self {
         Self { revision, ..Self::default() }
+    }
+
+    /// The marks of the sessions that were asked for and are absent.
+    pub(super) fn marks_to_fetch(&self) -> Needs {
+        let absent = self.sessions.iter().filter(|(_, record)| record.is_none());
+        let keys = absent.filter_map(|(id, _)| forgotten::mark(*id).ok()).collect();
+        Needs { keys, ..Needs::default() }
+    }
+
+    /// Whether the session's mark was fetched, and exists.
+    pub(super) fn is_forgotten(&self, id: SessionId) -> bool {
+        forgotten::mark(id).is_ok_and(|mark| matches!(self.records.get(&mark), Some(Some(_))))
     }
 
     /// Marks everything asked for as absent, for the store to fill in what there is.

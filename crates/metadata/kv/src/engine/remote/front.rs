@@ -342,7 +342,9 @@ impl<S: RemoteStore> Front<S> {
         let kept = self.kept.lock();
         for (id, record) in &fetched.sessions {
             let found = record.as_ref().map_or(0, |record| record.info.last_sequence);
-            if let Some(last) = kept.get(id).filter(|last| found < **last) {
+            if let Some(last) = kept.get(id).filter(|last| found < **last)
+                && !fetched.is_forgotten(*id)
+            {
                 let what = format!(
                     "the metadata server had kept batches of session {id} up to {last} and then up to {found}"
                 );
@@ -363,6 +365,10 @@ impl<S: RemoteStore> Front<S> {
             needs.add_slices(demands());
         }
         let (mut turn, mut fetched) = self.store.begin(&needs).await?;
+        let marks = fetched.marks_to_fetch();
+        if !marks.is_empty() {
+            self.store.fetch(&mut turn, &marks, &mut fetched).await?;
+        }
         // The heads of one turn know only some of a session's batches.
         if !S::IS_SLICED {
             self.check_kept(&fetched)?;

@@ -81,6 +81,7 @@ impl Server {
             }
         }
         self.sessions.extend(decided.sessions.clone());
+        self.sessions.retain(|id, _| !decided.forgotten.contains(id));
         for (id, memo) in &decided.outcomes {
             self.outcomes.insert((id.session, slot_of(*id)), (id.sequence, *memo));
         }
