@@ -24,6 +24,7 @@ mod random;
 mod resource;
 mod session_tokens;
 pub mod sharing;
+pub mod site;
 
 use kv::{InvalidKey, Key, KvError};
 

@@ -107,6 +107,10 @@ kinds! {
     INVENTORY: "/inventories/*/*", Json;
     /// A piece of long, resumable work.
     JOB: "/jobs/*", Json;
+    /// A bucket that a site has set aside: by its id.
+    KEPT_BUCKET: "/kept-buckets/*", Json;
+    /// A table that a site has set aside: by its id.
+    KEPT_TABLE: "/kept-tables/*", Json;
     /// The replacement of a tenant's keys.
     KEY_ROTATION: "/key-rotations/*", Json;
     /// Which keys the keyring must have.
@@ -163,6 +167,16 @@ kinds! {
     SETUP_HISTORY: "/setup-history", Json;
     /// The machines that share repair and collection.
     SHARES: "/shares", Json;
+    /// This cluster's role in a pair of sites.
+    SITE: "/site", Json;
+    /// How far buckets have followed to the standby: by purpose and subject.
+    SITE_BUCKETS: "/site-buckets/*/*", Json;
+    /// What a site remembers of the other, such as the last heartbeat: by name.
+    SITE_STATE: "/site-state/*", Json;
+    /// How far tables have followed to the standby: by purpose and subject.
+    SITE_TABLES: "/site-tables/*/*", Json;
+    /// How far tenants have followed to the standby: by purpose and subject.
+    SITE_TENANTS: "/site-tenants/*/*", Json;
     /// A fork that is being filled, or deleted snapshots whose objects are being freed: by bucket.
     SNAPSHOT_WORK: "/snapshot-work/*", Json;
     /// The uses of raw space, and their history.

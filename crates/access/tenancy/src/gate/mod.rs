@@ -40,6 +40,7 @@ use crate::account::{self, Tenant};
 use crate::action::{Action, ListAllMyBuckets, ReadOwnSettings, ReplicateOwnBucket};
 use crate::audit::{AuditSink, ChangeEvent, RefusingRule};
 use crate::policy::{ConditionKeys, Decision, KeyValues, RequestContext, Subject, decide_denies};
+use crate::site::{NotPrimary, WriteHold};
 use crate::{Authorized, BucketRef, ObjectRef, Principal, TenantQueues};
 
 pub use acl_use::AclUse;
@@ -62,6 +63,9 @@ pub enum Refusal {
     /// The caller may not do this to this resource.
     #[error("access denied")]
     AccessDenied,
+    /// The action is a write, and this site takes none.
+    #[error(transparent)]
+    NotPrimary(#[from] NotPrimary),
     /// The gate could not find out, and so denies.
     #[error(transparent)]
     Kv(#[from] KvError),
@@ -73,6 +77,7 @@ impl Refusal {
         match self {
             Self::NoSuchBucket => ErrorKind::NotFound,
             Self::AccessDenied => ErrorKind::Denied,
+            Self::NotPrimary(refusal) => refusal.kind(),
             Self::Kv(error) => error.kind(),
         }
     }
@@ -138,6 +143,7 @@ pub struct Gate {
     key_uses: Arc<KeyUses>,
     refused_replicas: Arc<RefusedReplicas>,
     costly_decisions: TenantQueues,
+    write_hold: WriteHold,
     /// The region in the ARNs of tables.
     region: Arc<str>,
     audit: Option<Arc<dyn AuditSink>>,
@@ -153,6 +159,7 @@ impl Gate {
             key_uses,
             refused_replicas: Arc::default(),
             costly_decisions,
+            write_hold: WriteHold::default(),
             region: "us-east-1".into(),
             audit: None,
         }
@@ -167,6 +174,11 @@ impl Gate {
     /// The region in the ARNs of tables.
     pub fn region(&self) -> &str {
         &self.region
+    }
+
+    /// The switch that holds back all writes through this gate and its clones.
+    pub fn write_hold(&self) -> &WriteHold {
+        &self.write_hold
     }
 
     /// The same gate, which reports its decisions to `audit`.

@@ -15,6 +15,7 @@ const KINDS: &[ControlKind] = &[
     control::QUEUE,
     control::REPLICATION_TARGET,
     control::FUNCTION,
+    control::SITE,
 ];
 const FIELD: &str = "sealed_secret";
 
@@ -29,6 +30,10 @@ pub(super) async fn reseal(
     for kind in KINDS {
         let mut records = Cursor::live(kv, KeyRange::prefix(&kind.prefix(&[])?));
         while let Some(entry) = records.next().await? {
+            // The prefix of a kind without parts also begins the keys of other kinds.
+            if control::kind_of(&entry.key) != Some(*kind) {
+                continue;
+            }
             let mut record: Value = control::decode(&entry.key, &entry.value)?;
             let Some(Value::String(sealed)) = record.get_mut(FIELD) else { continue };
             if !sealer.is_former(sealed) {
