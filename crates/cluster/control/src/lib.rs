@@ -25,6 +25,7 @@ mod place;
 pub mod process;
 mod secret_url;
 pub mod setup;
+pub mod site;
 pub mod space;
 pub mod status;
 pub mod tenants;

@@ -1,0 +1,104 @@
+//! The replies of the operations on a pair of sites.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use standby::{CopyProgress, KeptCause, Shortfall};
+
+/// This site's place in a pair.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct SiteStatus {
+    /// Absent if this site is not paired.
+    pub pair: Option<PairStatus>,
+}
+
+/// A pair of sites, as this site knows it.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct PairStatus {
+    /// This site's role.
+    pub role: RoleName,
+    /// Rises with each change of the primary.
+    pub epoch: u64,
+    /// The other site.
+    pub other: OtherSite,
+    /// A failover now would lose at most the writes of this many milliseconds, and `missing` and `left_behind`.
+    /// Absent while the standby has no whole copy.
+    pub loss_ms: Option<u64>,
+    /// Tenants, buckets and tables, each by itself.
+    pub parts: Vec<PartStatus>,
+    /// What the standby should have, and lacks.
+    pub missing: Vec<Shortfall>,
+    /// What the primary has and never sends.
+    pub left_behind: Vec<Shortfall>,
+    /// How long the standby keeps a bucket or table that the primary has deleted.
+    pub keep_deleted_secs: u64,
+    /// What needs an operator, and what to do.
+    pub problems: Vec<String>,
+}
+
+/// The role of a site.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum RoleName {
+    /// It takes writes.
+    Primary,
+    /// It has stopped writes for a switchover, and sends the last changes.
+    HandingOver,
+    /// It follows the primary, and serves reads.
+    Standby,
+    /// It is becoming the primary.
+    TakingOver,
+    /// The other site was promoted. This one changes nothing until it rejoins.
+    Replaced,
+}
+
+/// The other site of a pair.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct OtherSite {
+    /// Its S3 address.
+    pub url: String,
+    /// Its cluster's id.
+    pub cluster: String,
+    /// Its role; absent if it does not answer.
+    pub role: Option<RoleName>,
+    /// Why it does not answer.
+    pub error: Option<String>,
+}
+
+/// How far one kind of data is.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct PartStatus {
+    /// `tenants`, `buckets` or `tables`.
+    pub name: String,
+    /// See the pair's `loss_ms`.
+    pub loss_ms: Option<u64>,
+    /// Set during a copy or comparison of everything.
+    pub copying: Option<CopyProgress>,
+    /// Why its last step failed.
+    pub error: Option<String>,
+}
+
+/// What this site has set aside.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct KeptList {
+    /// The oldest first.
+    pub kept: Vec<KeptInfo>,
+}
+
+/// A bucket or table that was set aside.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct KeptInfo {
+    /// Its name for `site recover` and `site discard`.
+    pub id: String,
+    /// `bucket` or `table`.
+    pub kind: String,
+    /// The name that it had.
+    pub name: String,
+    /// The account number of its tenant.
+    pub account: String,
+    /// Why it was set aside.
+    pub cause: KeptCause,
+    /// When it was set aside, in milliseconds since 1970.
+    pub kept_at_ms: u64,
+    /// When it is discarded; absent if only an operator discards it.
+    pub expires_at_ms: Option<u64>,
+}

@@ -1,0 +1,1 @@
+//! Keeps the tables of a standby site equal to those of its primary.

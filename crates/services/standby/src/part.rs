@@ -1,0 +1,173 @@
+//! What a pair of sites needs from each kind of data: tenants, buckets and tables.
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kv::KvError;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tenancy::site::SiteRecord;
+use types::{AccountId, ErrorKind, UnixMillis};
+
+use crate::link::{LinkError, SiteLink};
+
+/// What may commit in a part.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PartMode {
+    /// The site is not paired. The part records nothing and refuses nothing.
+    Alone,
+    /// The part takes writes, and records them for the standby.
+    Leading,
+    /// No client's write, expiry, job or call of the other site can commit. What was recorded stays, and can be sent.
+    Frozen,
+    /// Like `Frozen`, but [`SitePart::receive`] commits.
+    Following,
+}
+
+/// One kind of data that a standby follows.
+///
+/// A call can be delayed, repeated or overtaken, and a former leader's call can arrive after its successor's. So a receiver
+/// orders what it applies by the primary's revisions or positions, and guards that order in its batch.
+///
+/// The caller may drop any of these futures at any point.
+#[async_trait::async_trait]
+pub trait SitePart: Send + Sync + 'static {
+    /// The name in calls and reports. It never changes.
+    fn name(&self) -> &'static str;
+
+    /// Puts everything into `mode`, which holds on every machine when this returns. It can be repeated, and resumes after a kill.
+    ///
+    /// Each batch must guard [`SiteRecord`]'s key at the revision at which the part has read a record equal to `site`. If the stored
+    /// record differs, the part returns an error: a former leader must not undo the marks of a later role.
+    async fn set_mode(&self, mode: PartMode, site: &SiteRecord) -> Result<(), PartError>;
+
+    /// One bounded step of sending, of about a second. The primary's leader calls it in a loop of its own for each part.
+    async fn send(&self, link: &SiteLink, site: &SiteRecord) -> Result<SendProgress, PartError>;
+
+    /// Answers a call of [`SitePart::send`], on any machine of the standby. Its signature, pair, epoch and copy have been checked.
+    async fn receive(&self, site: &SiteRecord, call: &str, body: Bytes)
+    -> Result<Bytes, PartError>;
+
+    /// What this site has that is never sent, such as open uploads. The work is bounded.
+    async fn left_behind(&self) -> Result<Vec<Shortfall>, PartError>;
+
+    /// Some of what this site's clients have made, such as `bucket photos`. Only a site without any may become a standby.
+    async fn contents(&self) -> Result<Vec<String>, PartError>;
+
+    /// What was set aside at this site.
+    async fn kept(&self) -> Result<Vec<Kept>, PartError> {
+        Ok(Vec::new())
+    }
+
+    /// Discards a bounded amount of what has been kept long enough. The leader calls it in every role.
+    async fn expire_kept(&self, _site: &SiteRecord) -> Result<(), PartError> {
+        Ok(())
+    }
+
+    /// Gives `kept` back to its tenant under `name`.
+    async fn recover(&self, kept: &Kept, _name: &str) -> Result<(), PartError> {
+        Err(PartError::new(ErrorKind::NotFound, format!("{} is not kept here", kept.id)))
+    }
+
+    /// Deletes `kept`.
+    async fn discard(&self, kept: &Kept) -> Result<(), PartError> {
+        Err(PartError::new(ErrorKind::NotFound, format!("{} is not kept here", kept.id)))
+    }
+}
+
+/// The result of one step of sending.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SendProgress {
+    /// Every change that was acknowledged before this reading of the monotonic clock is durable at the standby, except those in
+    /// `missing`. Read the clock before the logs. `None` while that is unknown, or the copy is unfinished.
+    pub complete_at: Option<Duration>,
+    /// What the standby lacks or refuses. Each step gives the whole list.
+    pub missing: Vec<Shortfall>,
+    /// Set during a copy or comparison of everything.
+    pub copying: Option<CopyProgress>,
+    /// Whether the next step should follow at once.
+    pub has_more: bool,
+}
+
+/// Things of one kind that a failover would not find.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Shortfall {
+    /// What they are, such as `open uploads` or `versions of objects`.
+    pub what: String,
+    /// Where they are, such as `bucket photos`.
+    pub place: String,
+    /// How many there are at least, if they were counted.
+    pub count: Option<u64>,
+    /// Why the standby lacks them.
+    pub cause: String,
+}
+
+/// How far a copy of everything is.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct CopyProgress {
+    /// What is counted, such as `buckets`.
+    pub unit: String,
+    /// How many are done.
+    pub done: u64,
+    /// How many there are, if that is known.
+    pub total: Option<u64>,
+}
+
+/// A bucket or table that was set aside.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Kept {
+    /// The name that operators give to commands. It is unique among all parts.
+    pub id: String,
+    /// `bucket` or `table`.
+    pub kind: String,
+    /// The name that it had.
+    pub name: String,
+    /// Its tenant.
+    pub account: AccountId,
+    /// Why it was set aside.
+    pub cause: KeptCause,
+    /// When it was set aside.
+    pub kept_at: UnixMillis,
+    /// When it is discarded; `None` if only an operator discards it.
+    pub expires_at: Option<UnixMillis>,
+}
+
+/// Why something was set aside.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum KeptCause {
+    /// The primary deleted it.
+    Deleted,
+    /// It has changes that the primary lacks.
+    Unsent,
+}
+
+/// A part failed. The kind and the text reach the other site and operators, so the text has no secret.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct PartError {
+    /// What the caller must do.
+    pub kind: ErrorKind,
+    /// What happened.
+    pub message: String,
+}
+
+impl PartError {
+    /// An error of `kind` that reads as `message`.
+    pub fn new(kind: ErrorKind, message: impl Display) -> Self {
+        Self { kind, message: message.to_string() }
+    }
+}
+
+impl From<KvError> for PartError {
+    fn from(error: KvError) -> Self {
+        Self::new(error.kind(), error)
+    }
+}
+
+impl From<LinkError> for PartError {
+    fn from(error: LinkError) -> Self {
+        Self::new(error.kind(), error)
+    }
+}
