@@ -91,17 +91,6 @@ pub struct Control {
     pub setup: OnceLock<Arc<dyn SetupService>>,
 }
 
-impl Control {
-    /// The answer of this site to a client's write; `None` if it takes writes.
-    ///
-    /// # Errors
-    /// Those of the store.
-    #[runtime::boxed]
-    pub async fn write_refusal(&self) -> Result<Option<tenancy::site::NotPrimary>, kv::KvError> {
-        tenancy::site::refusal(&*self.kv).await
-    }
-}
-
 /// The metadata store of a running server.
 pub struct MetadataStore {
     /// The cluster's id.
@@ -156,6 +145,15 @@ pub struct Membership {
 pub struct NoCluster;
 
 impl Control {
+    /// The answer of this site to a client's write; `None` if it takes writes.
+    ///
+    /// # Errors
+    /// Those of the store.
+    #[runtime::boxed]
+    pub async fn write_refusal(&self) -> Result<Option<tenancy::site::NotPrimary>, kv::KvError> {
+        tenancy::site::refusal(&*self.kv).await
+    }
+
     /// The cluster's inventories.
     pub fn inventories(&self) -> inventory::Inventories {
         inventory::Inventories {
