@@ -7,6 +7,7 @@ use std::time::Duration;
 use kv::control::{self, FORMAT_VERSION, NAMED_KEY};
 use kv::{Batch, Cursor, Key, KeyRange, commit_known};
 use serde::{Deserialize, Serialize};
+use tenancy::site::{RecordOwner, admit_change};
 use types::{AccountId, Revision, UnixMillis};
 
 use crate::{BucketKeys, KeyError, KeyName};
@@ -126,6 +127,7 @@ impl BucketKeys {
     ) -> Result<Option<NamedKey>, KeyError> {
         let mut batch = Batch::default();
         control::put(&mut batch, record_key(tenant, &key.name)?, read, &key)?;
+        admit_change(&*self.inner.kv, &mut batch, RecordOwner::Tenant(tenant)).await?;
         Ok(commit_known(&*self.inner.kv, (self.inner.writer)(), batch).await?.map(|_| key))
     }
 }

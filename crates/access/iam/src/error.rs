@@ -4,6 +4,7 @@ use kv::KvError;
 use tenancy::access_keys::AccessKeyError;
 use tenancy::identity::StorePolicyError;
 use tenancy::policy::PolicyError;
+use tenancy::site::NotPrimary;
 use types::ErrorKind;
 
 /// The reason for which an operation changed nothing.
@@ -86,6 +87,13 @@ impl From<kv::Contended> for IamError {
         Self::Unavailable(
             "Other requests keep changing this tenant's identities: try again.".into(),
         )
+    }
+}
+
+impl From<NotPrimary> for IamError {
+    fn from(refusal: NotPrimary) -> Self {
+        let message = refusal.to_string();
+        if refusal.is_temporary() { Self::Unavailable(message) } else { Self::Denied(message) }
     }
 }
 

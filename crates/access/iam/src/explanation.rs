@@ -55,6 +55,7 @@ impl Iam {
         match Box::pin(self.gate.explain(&caller, request, &context, keys)).await {
             Ok(explanation) => Ok(Some(explanation).filter(|it| it.owner == tx.account)),
             Err(Refusal::NoSuchBucket | Refusal::AccessDenied) => Ok(None),
+            Err(Refusal::NotPrimary(refusal)) => Err(refusal.into()),
             Err(Refusal::Kv(error)) => Err(error.into()),
         }
     }

@@ -87,6 +87,7 @@ impl Iam {
             parse("PermissionsBoundaryPolicyInputList", request.boundary.as_slice())?.pop();
         let simulation = self.gate.simulation((tx.account, identity), further, boundary);
         let mut simulation = Box::pin(simulation).await.map_err(|refusal| match refusal {
+            Refusal::NotPrimary(refusal) => refusal.into(),
             Refusal::Kv(error) => error.into(),
             Refusal::AccessDenied | Refusal::NoSuchBucket => target.missing(),
         })?;

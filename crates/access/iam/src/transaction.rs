@@ -160,6 +160,7 @@ impl<'t> Transaction<'t> {
                     }
                     confined
                 }
+                Err(Refusal::NotPrimary(refusal)) => Err(refusal.into()),
                 Err(Refusal::Kv(error)) => Err(error.into()),
                 Err(_) => {
                     let subject = self.iam.gate.subject_to_show(principal).await;
@@ -377,6 +378,7 @@ impl<'t> Transaction<'t> {
     /// Raises the identity revision and commits; `None` after a conflict.
     pub(crate) fn commit(self) -> Pending<'t, Option<()>> {
         Box::pin(async move {
+            self.revision.require_writable()?;
             if let Some(policy) = self.policy_of_format_4
                 && !formats::is_format_4(&*self.iam.kv).await?
             {

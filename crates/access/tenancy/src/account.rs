@@ -14,6 +14,7 @@ use types::{AccountId, BatchId, ErrorKind, Revision, TenantName, UnixMillis};
 
 use crate::policy::acl::PublicAccessBlock;
 use crate::policy::{Policy, PolicyError, PolicyKind};
+use crate::site::{NotPrimary, RecordOwner, admit_change};
 use crate::{EmailAddress, control, damaged, formats, holdings};
 
 const ALL: &str = "/tenants/";
@@ -39,6 +40,9 @@ pub struct Account {
     /// each change to an identity rewrites this record.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub identity_counts: BTreeMap<String, usize>,
+    /// Format 4: the gate's answer to each write while this site is not the primary of its pair.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub read_only: Option<NotPrimary>,
 }
 
 /// The settings of a tenant that the gate applies.
@@ -180,6 +184,7 @@ pub async fn ensure(
     }
     let record = Account {
         identity_counts: BTreeMap::new(),
+        read_only: None,
         v: FORMAT_VERSION,
         id,
         created_at_ms: now,
@@ -188,6 +193,7 @@ pub async fn ensure(
     };
     let mut batch = Batch::default();
     control::put(&mut batch, key, None, &record)?;
+    admit_change(kv, &mut batch, RecordOwner::Tenant(id)).await?;
     match kv.commit(batch_id, batch).await? {
         Outcome::Committed(_) => Ok(true),
         Outcome::Conflict(_) => Ok(false),
@@ -364,6 +370,7 @@ pub async fn try_create(
     }
     let account = Account {
         identity_counts: BTreeMap::new(),
+        read_only: None,
         v: FORMAT_VERSION,
         id,
         created_at_ms: runtime.clock.now(),
@@ -377,6 +384,7 @@ pub async fn try_create(
         let key = name_key(name)?;
         batch.unchanged(key.clone(), None).put(key, id.to_string().into_bytes());
     }
+    admit_change(kv, &mut batch, RecordOwner::Tenant(id)).await?;
     Ok(commit_known(kv, writer(), batch).await?.map(|_| account))
 }
 
@@ -403,6 +411,7 @@ pub async fn change_settings(
         let mut batch = Batch::default();
         plan_settings(kv, &mut batch, &before, &account).await?;
         control::put(&mut batch, record_key(id)?, Some(revision), &account)?;
+        admit_change(kv, &mut batch, RecordOwner::Tenant(id)).await?;
         Ok(commit_known(kv, writer(), batch).await?.map(|_| account))
     })
     .await
@@ -477,6 +486,7 @@ where
         if let Some(email) = &account.settings.email {
             batch.write(Write::Delete(name_key(email)?));
         }
+        admit_change(kv, &mut batch, RecordOwner::Tenant(id)).await?;
         Ok(commit_known(kv, writer(), batch).await?.map(drop))
     })
     .await

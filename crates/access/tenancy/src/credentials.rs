@@ -13,6 +13,7 @@ use zeroize::Zeroizing;
 
 use crate::identity::{AuthorIdentity, Session, SourceKey};
 use crate::session_tokens::{KeyringSource, SessionTokens};
+use crate::site::AdoptedRoot;
 use crate::{IssueError, Keychain, Sealer, SessionKey, TokenError, random};
 
 /// Who makes a request, after its signature was verified.
@@ -127,7 +128,9 @@ pub struct MadeKey {
 /// records, which [`crate::access_keys::AccessKeys`] keeps up to date. A clone is another handle of the same.
 #[derive(Clone, Debug, Default)]
 pub struct Credentials {
+    /// With the accounts that the configuration names: see [`Self::present_account`].
     given: Arc<HashMap<AccessKeyId, AccessKey>>,
+    adopted_root: Arc<RwLock<Option<AdoptedRoot>>>,
     /// With the revision that says so; without a key where it cannot be used.
     made: Arc<RwLock<HashMap<AccessKeyId, Known>>>,
     sessions: Arc<SessionTokens>,
@@ -206,7 +209,7 @@ impl Credentials {
         let key = self.sessions.open(&id, token, now)?;
         if let CredentialKind::Temporary(session) = &key.kind
             && let Some(SourceKey::Configured(source)) = session.origin.source_key()
-            && self.given.get(source).is_none_or(|source| source.account != key.account)
+            && self.configured(source).is_none_or(|source| source.account != key.account)
         {
             return Err(TokenError::Invalid);
         }
@@ -216,8 +219,28 @@ impl Credentials {
     /// The key of this id. One of the configuration goes before one of the records.
     pub fn find(&self, id: &str) -> Option<AccessKey> {
         let id = AccessKeyId::new(id).ok()?;
-        let given = self.given.get(&id).cloned();
+        let given = self.configured(&id);
         given.or_else(|| self.made.read().get(&id)?.1.as_ref().map(|made| made.key.clone()))
+    }
+
+    pub(crate) fn configured(&self, id: &AccessKeyId) -> Option<AccessKey> {
+        let key = self.given.get(id)?;
+        Some(AccessKey { account: self.present_account(key.account), ..key.clone() })
+    }
+
+    pub(crate) fn configured_keys(&self) -> impl Iterator<Item = AccessKey> + '_ {
+        self.given.keys().filter_map(|id| self.configured(id))
+    }
+
+    /// The account that the configuration means by `named`. It differs only for the first root account of a cluster that
+    /// has adopted its primary's.
+    pub fn present_account(&self, named: AccountId) -> AccountId {
+        let adopted = *self.adopted_root.read();
+        adopted.filter(|root| root.first == named).map_or(named, |root| root.account)
+    }
+
+    pub(crate) fn adopt_root(&self, root: AdoptedRoot) {
+        *self.adopted_root.write() = Some(root);
     }
 
     /// Whether the configuration has a key of this id.
@@ -244,7 +267,7 @@ impl Credentials {
 
     /// The accounts that have a key in the configuration.
     pub fn accounts(&self) -> impl Iterator<Item = AccountId> + '_ {
-        let accounts: BTreeSet<_> = self.given.values().map(|k| k.account).collect();
+        let accounts: BTreeSet<_> = self.given.values().map(|key| self.present_account(key.account)).collect();
         accounts.into_iter()
     }
 

@@ -62,7 +62,10 @@ pub async fn blocker(kv: &dyn Kv, tenant: AccountId) -> Result<Option<&'static s
 }
 
 /// Adds the guards that [`blocker`] still finds nothing.
-pub(crate) fn guard_no_blocker(batch: &mut Batch, tenant: AccountId) -> Result<(), KvError> {
+///
+/// # Errors
+/// None in practice: each kind has an account as its first part.
+pub fn guard_no_blocker(batch: &mut Batch, tenant: AccountId) -> Result<(), KvError> {
     for (kind, _) in BLOCKING {
         batch.guard(Guard::EmptyRange(range_of(kind, tenant)?));
     }

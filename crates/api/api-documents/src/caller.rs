@@ -138,6 +138,10 @@ impl From<SignatureError> for Problem {
 impl From<Refusal> for Problem {
     fn from(refusal: Refusal) -> Self {
         match refusal {
+            Refusal::NotPrimary(refusal) => {
+                let (status, code) = front::code_of(refusal.kind());
+                Self::new(status, code, refusal.to_string())
+            }
             Refusal::Kv(error) => Failure::from(error).into(),
             Refusal::AccessDenied | Refusal::NoSuchBucket => Self::denied(&refusal.to_string()),
         }

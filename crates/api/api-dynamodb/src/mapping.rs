@@ -6,6 +6,7 @@ use tables::throughput::{Access, Throttled};
 use tables::{
     CreateError, DeleteError, Failure, ReadError, TransactError, UpdateTableError, WriteError,
 };
+use tenancy::site::NotPrimary;
 use types::ErrorKind;
 
 use crate::call::not_found;
@@ -26,6 +27,12 @@ pub(crate) fn policy(error: TablePolicyError, table: &NamedTable, arn: Option<&s
         }
         TablePolicyError::Failure(error) => of_table(table)(error),
     }
+}
+
+/// A write on a site that takes none. Clients retry while the roles change.
+pub(crate) fn not_primary(refusal: &NotPrimary) -> ApiError {
+    let code = if refusal.is_temporary() { Code::Unavailable } else { Code::AccessDenied };
+    ApiError::new(code, refusal.to_string())
 }
 
 /// What can go wrong with everything.

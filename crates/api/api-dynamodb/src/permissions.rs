@@ -148,6 +148,7 @@ impl Call {
 /// The gate refused `action` on the resource `arn`, or could not decide.
 fn refused(refusal: Refusal, caller: Option<&Subject>, action: &str, arn: &str) -> ApiError {
     let message = match (refusal, caller) {
+        (Refusal::NotPrimary(refusal), _) => return mapping::not_primary(&refusal),
         (Refusal::Kv(error), _) => return mapping::failure(error.into()),
         (_, Some(user)) => {
             format!("User: {user} is not authorized to perform: {action} on resource: {arn}")

@@ -121,6 +121,7 @@ impl From<IamError> for ApiError {
 impl From<Refusal> for ApiError {
     fn from(refusal: Refusal) -> Self {
         match refusal {
+            Refusal::NotPrimary(refusal) => IamError::from(refusal).into(),
             Refusal::Kv(error) => Self::of_store(error.kind(), &error),
             Refusal::AccessDenied | Refusal::NoSuchBucket => {
                 Self::new(Code::AccessDenied, "Access denied")

@@ -124,7 +124,7 @@ impl AdminCall<'_> {
 
     /// Refuses a caller who does not operate the cluster.
     pub(crate) async fn require_operator(&self) -> AdminResult<()> {
-        let trusted = self.face.config.root_is_operator.then_some(self.control().root_account);
+        let trusted = self.face.config.root_is_operator.then_some(self.control().root_account());
         if self.control().iam.is_operator(&self.principal, trusted).await? {
             return Ok(());
         }

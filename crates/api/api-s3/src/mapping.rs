@@ -6,6 +6,7 @@ use objects::{
     Failure, GetError, PutError, ReadError, StoreError, UploadError,
 };
 use tenancy::Refusal;
+use tenancy::site::NotPrimary;
 use types::{ErrorKind, limits};
 
 use crate::dates::http_date;
@@ -32,11 +33,18 @@ pub(crate) fn of_kind(kind: ErrorKind) -> ApiError {
     }
 }
 
+/// A write on a site that takes none. Clients retry while the roles change.
+pub(crate) fn not_primary(refusal: &NotPrimary) -> ApiError {
+    let code = if refusal.is_temporary() { Code::ServiceUnavailable } else { Code::AccessDenied };
+    ApiError::with(code, refusal.to_string())
+}
+
 /// The gate said no.
 pub(crate) fn refusal(error: Refusal) -> ApiError {
     match error {
         Refusal::NoSuchBucket => Code::NoSuchBucket.into(),
         Refusal::AccessDenied => Code::AccessDenied.into(),
+        Refusal::NotPrimary(refusal) => not_primary(&refusal),
         Refusal::Kv(error) => {
             tracing::warn!(%error, "the gate could not be asked");
             of_kind(error.kind())

@@ -184,7 +184,7 @@ fn describe(visit: &Visit, key: &AccessKey, state: LoginState) -> SignedInUser {
     let LoginState { subject, tenant, is_operator, has_password, expires_at } = state;
     let (arn, account) = (subject.to_string(), key.account.to_string());
     let is_first_root =
-        subject.kind == SubjectKind::Root && key.account == visit.config.control.root_account;
+        subject.kind == SubjectKind::Root && key.account == visit.config.control.root_account();
     let (name, user) = match subject.kind {
         SubjectKind::User(user) => (user.name.clone(), Some(user.name)),
         SubjectKind::RoleSession { name, .. } => (name, None),

@@ -36,7 +36,7 @@ pub(crate) async fn export(
         // Identities alone go to any tenant of any cluster, whose root tenant is a stranger to them.
         let numbers = AccountNumbers {
             own,
-            root: if scope.only_identities { own } else { control.root_account },
+            root: if scope.only_identities { own } else { control.root_account() },
         };
         let mut notes = Vec::new();
         let mut setup = TenantSetup::default();
@@ -77,7 +77,7 @@ pub(crate) async fn export(
                 .push("the secrets of keys, which another cluster needs: add --secrets".to_owned());
         }
         identities::export(exported.states, numbers, &mut setup);
-        if own == control.root_account {
+        if own == control.root_account() {
             file.root = setup;
             all_notes.append(&mut notes);
         } else {

@@ -10,6 +10,7 @@ use control::Control;
 use kv::control::{self as records, FORMAT_VERSION, SETUP_HISTORY};
 use kv::{Batch, KvError};
 use serde::{Deserialize, Serialize};
+use tenancy::site::{RecordOwner, admit_change};
 use setup_file::SetupFile;
 
 use crate::declarations::Declarations;
@@ -33,6 +34,9 @@ pub(crate) struct SetupHistory {
     /// Those that were last applied whole.
     #[serde(default)]
     pub(crate) applied: Declarations,
+    /// Format 4: the cluster whose id salts the digests, if the record has come from the other site of a pair.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    salt: Option<String>,
 }
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -64,9 +68,10 @@ pub(crate) enum StartDuty {
 }
 
 /// It depends on the content alone: not on the syntax, the comments or the places of secrets.
-pub(crate) fn digest_of(control: &Control, file: &SetupFile) -> StepResult<String> {
+pub(crate) async fn digest_of(control: &Control, file: &SetupFile) -> StepResult<String> {
+    let history = SetupHistory::read(control).await?;
     let content = digest(&SHA256, &serde_json::to_vec(file).map_err(StepFailure::internal)?);
-    let salt = control.store.cluster.as_bytes();
+    let salt = history.salt.as_ref().unwrap_or(&control.store.cluster).as_bytes();
     let mut hash = [0; 16];
     runtime::off_the_runtime(|| {
         pbkdf2::derive(PBKDF2_HMAC_SHA256, ROUNDS, salt, content.as_ref(), &mut hash)
@@ -97,6 +102,7 @@ impl SetupHistory {
             records::put(&mut batch, key.clone(), read, &history)?;
             // A full store must not stop a file that revokes a key, and the record is bounded.
             batch.frees_room();
+            admit_change(&*control.kv, &mut batch, RecordOwner::Cluster).await?;
             Ok(kv::commit_known(&*control.kv, (control.writer)(), batch).await?.map(|_| history))
         })
         .await

@@ -124,7 +124,7 @@ impl ClusterSetup {
         cause: RunCause,
     ) -> Result<RunEnd, SetupError> {
         let _turn = self.turn.lock().await;
-        let digest = digest_of(control, &setup.file).map_err(unread)?;
+        let digest = digest_of(control, &setup.file).await.map_err(unread)?;
         let mut run = FileRun {
             control,
             setup,

@@ -58,7 +58,7 @@ impl SetupPlanner<'_> {
                 label: label.cloned(),
                 path,
                 setup,
-                numbers: AccountNumbers { own: found.id, root: self.control.root_account },
+                numbers: AccountNumbers { own: found.id, root: self.control.root_account() },
                 exists: found.stored.is_some(),
                 settings: found.stored.clone().unwrap_or_default(),
             };
@@ -76,7 +76,7 @@ impl SetupPlanner<'_> {
         setup: &TenantSetup,
     ) -> StepResult<Option<FoundTenant>> {
         let kv = &*self.control.kv;
-        let called = label.map_or(Ok(Tenant::Number(self.control.root_account)), |it| it.parse());
+        let called = label.map_or(Ok(Tenant::Number(self.control.root_account())), |it| it.parse());
         let Some(called) = self.accept(path, called) else { return Ok(None) };
         let at = path.join("account");
         let number = match setup.account.as_ref().map(|it| it.0.parse()) {
@@ -272,7 +272,7 @@ pub(crate) async fn export(
     for key in kms_keys.iter().filter(|key| !key.is_enabled) {
         notes.push(format!("KMS key {}: that it is disabled", key.name));
     }
-    let is_named = tenant.name.is_some() && tenant.id != control.root_account;
+    let is_named = tenant.name.is_some() && tenant.id != control.root_account();
     Ok(TenantSetup {
         account: is_named.then(|| PlainValue(tenant.id.to_string())),
         email: email.as_ref().map(ToString::to_string),

@@ -47,8 +47,8 @@ pub struct Control {
     pub gate: Gate,
     /// The owner of this process's writer sessions.
     pub owner: SessionOwner,
-    /// The tenant of an operation that names none.
-    pub root_account: AccountId,
+    /// The root account with which the cluster was made: see [`Self::root_account`].
+    pub first_root: AccountId,
     /// Batch ids of this process.
     pub writer: BatchIds,
     /// Long, resumable work.
@@ -152,6 +152,11 @@ impl Control {
     #[runtime::boxed]
     pub async fn write_refusal(&self) -> Result<Option<tenancy::site::NotPrimary>, kv::KvError> {
         tenancy::site::refusal(&*self.kv).await
+    }
+
+    /// The tenant of an operation that names none. A standby takes over that of its primary.
+    pub fn root_account(&self) -> AccountId {
+        self.keyring.access_keys.credentials().present_account(self.first_root)
     }
 
     /// The cluster's inventories.

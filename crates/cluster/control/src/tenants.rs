@@ -207,7 +207,7 @@ impl Control {
     pub(crate) async fn account_of(&self, tenant: Option<&str>) -> Result<AccountId, TenantsError> {
         match tenant {
             Some(tenant) => Ok(self.tenants().show(tenant).await?.tenant),
-            None => Ok(self.root_account),
+            None => Ok(self.root_account()),
         }
     }
 

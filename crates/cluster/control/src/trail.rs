@@ -7,6 +7,7 @@ use tenancy::{Gate, RequestContext};
 use crate::catalog::OPERATIONS;
 use crate::handles::Control;
 use crate::operation::{Method, Progress, Refusal, Request};
+use crate::site_rules;
 
 /// The arguments that say what a change acts on. None of them holds a secret or a document.
 const TARGET_FIELDS: &str = "tenant kind name id user group role policies groups boundary forced uses_acls no_limit email no_email url \
@@ -58,7 +59,11 @@ impl Control {
             context,
             error: Some("Interrupted".to_owned()),
         });
-        let result = request.execute(self, progress).await;
+        let arguments = request.arguments();
+        let result = match site_rules::admit(&self.gate, operation, &arguments).await {
+            Ok(()) => request.execute(self, progress).await,
+            Err(refusal) => Err(refusal),
+        };
         if let Some(change) = &mut change {
             change.error = result.as_ref().err().map(|refusal| format!("{:?}", refusal.kind));
             if let Some(id) = result.as_ref().ok().and_then(|reply| reply.get("access_key_id")) {
@@ -69,7 +74,7 @@ impl Control {
     }
 }
 
-fn is_change(name: &str) -> bool {
+pub(crate) fn is_change(name: &str) -> bool {
     let route = OPERATIONS.iter().find(|entry| entry.name == name).and_then(|it| it.route.as_ref());
     !READS.contains(&name) && route.is_none_or(|route| route.method != Method::Get)
 }

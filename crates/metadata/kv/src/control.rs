@@ -55,6 +55,8 @@ kinds! {
     ACCESS_KEY_USE: "/access-key-uses/*", Json;
     /// A summary of reads: by part and subject.
     ACCESS_PATTERN: "/access-patterns/*/*", Json;
+    /// The root account that a standby has taken over from its primary. The watch on access keys covers this path.
+    ADOPTED_ROOT: "/access-keys-root", Json;
     /// The key that signs the certificates of nodes.
     AUTHORITY: "/authority", Json;
     /// A replica write that a Deny of an ordinary action has refused: by bucket name.

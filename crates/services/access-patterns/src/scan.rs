@@ -35,6 +35,10 @@ impl JobKind for AccessPatterns {
         JOB_KIND
     }
 
+    fn runs_on_standby(&self) -> bool {
+        true
+    }
+
     async fn step(&self, job: &Job) -> Result<StepOutcome, StepError> {
         let mut cursor = ScanCursor::deserialize(&job.cursor).unwrap_or_default();
         let (done, total) = (job.progress.done, Some(self.engine.metrics_snapshot().objects));

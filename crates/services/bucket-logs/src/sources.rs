@@ -87,5 +87,9 @@ async fn look_up(config: &BucketLogsConfig, name: &BucketName) -> Result<Option<
         proof => proof.map_err(drop)?,
     };
     let logging = config.engine.applied_logging(&proof).await.map_err(drop)?;
+    // A standby cannot write into the target, so it logs no reads.
+    if logging.is_some() && config.gate.is_read_only(proof.resource().owner) {
+        return Ok(None);
+    }
     Ok(logging.map(|logging| LogSource { bucket: proof.into_resource(), logging }))
 }

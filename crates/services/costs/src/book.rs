@@ -8,6 +8,7 @@ use placement::DriveTier;
 use runtime::Runtime;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use tenancy::site::{RecordOwner, admit_change};
 use types::{BatchId, ErrorKind, Revision};
 use usage::model::{Hour, Redundancy};
 
@@ -179,6 +180,7 @@ impl PriceBook {
             let mut batch = Batch::default();
             let key = control::PRICES.key(&[]).map_err(KvError::from)?;
             control::put(&mut batch, key, revision, &book)?;
+            admit_change(kv, &mut batch, RecordOwner::Cluster).await?;
             Ok(kv::commit_known(kv, batch_id(), batch).await?.map(|_| book))
         })
         .await

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use bucket_rules::{EventTarget, NotificationRules, is_target_name};
 use feed::{ConsumerStatus, FeedStore};
 use kv::control::{self, ControlKind};
-use kv::{Cursor, Key, KeyRange, Kv, KvError};
+use kv::{Batch, Cursor, Key, KeyRange, Kv, KvError};
 use object_records::change::EVENT_CONSUMERS;
 use outbound::OutboundClient;
 use serde::de::DeserializeOwned;
+use tenancy::site::{RecordOwner, admit_change};
 use tenancy::{Gate, Keychain};
 use types::{AccountId, UnixMillis};
 
@@ -126,6 +127,16 @@ impl Events {
         let ConsumerStatus { feed, name, owner, .. } = &route.status;
         let (changes, oldest) = self.feeds.replay(*feed, EVENT_CONSUMERS, name, since).await?;
         Ok(ReplayOutcome { bucket: owner.clone(), changes, oldest })
+    }
+
+    /// Commits a change to a target or to the definition of a queue, which follow to a standby. `false` after a conflict.
+    pub(crate) async fn commit_definition(
+        &self,
+        tenant: AccountId,
+        mut batch: Batch,
+    ) -> Result<bool, KvError> {
+        admit_change(&*self.feeds.kv, &mut batch, RecordOwner::Tenant(tenant)).await?;
+        self.feeds.commit(batch).await
     }
 
     pub(crate) async fn require_format_3(&self) -> Result<(), EventError> {

@@ -25,7 +25,7 @@ pub use queues::{
     BATCH_MAX_BYTES, BATCH_MAX_MESSAGES, DeadLetterSources, EventQueue, MessageAttribute,
     MessageClaim, MessageContent, MessageReceipt, NewMessage, QueueFault, QueueHolding,
     QueueLength, QueuePermission, QueueSettings, QueueSweeper, QueuedMessage, ReceiveOptions,
-    RedrivePolicy, check_queues, queue_holdings,
+    RedrivePolicy, check_queues, queue_definition, queue_holdings,
 };
 pub use targets::{NewTarget, PushKind, PushTarget};
 pub use watch::BucketWatch;

@@ -122,7 +122,7 @@ impl Events {
             };
             let mut batch = Batch::default();
             control::put(batch.guard(sealer.guard()), key.clone(), read, &target)?;
-            Ok(self.feeds.commit(batch).await?.then_some(target))
+            Ok(self.commit_definition(target.tenant, batch).await?.then_some(target))
         })
         .await
     }
@@ -244,7 +244,7 @@ impl Events {
             }
             let mut batch = Batch::default();
             batch.unchanged(key.clone(), Some(read)).write(Write::Delete(key.clone()));
-            Ok(self.feeds.commit(batch).await?.then_some(target))
+            Ok(self.commit_definition(target.tenant, batch).await?.then_some(target))
         })
         .await
     }

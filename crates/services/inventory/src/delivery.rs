@@ -87,6 +87,9 @@ impl Inventories {
             Ok(proof) if proof.resource().bucket.owner.to_string() == owner => Ok(proof),
             Ok(_) | Err(Refusal::AccessDenied) => Err(DeliveryError::Denied),
             Err(Refusal::NoSuchBucket) => Err(DeliveryError::NoTarget),
+            Err(Refusal::NotPrimary(refusal)) => {
+                Err(KvError::Unavailable(refusal.to_string()).into())
+            }
             Err(Refusal::Kv(error)) => Err(error.into()),
         }
     }

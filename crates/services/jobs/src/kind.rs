@@ -31,6 +31,11 @@ pub trait JobKind: Send + Sync + 'static {
         Ok(false)
     }
 
+    /// Whether its jobs also run on a site that is not the primary. Only a kind that changes no tenant's data may.
+    fn runs_on_standby(&self) -> bool {
+        false
+    }
+
     /// Whether the kind keeps its own records of accepted work, and names them in [`Self::due_subjects`]. Each then gets
     /// a job of its own, so that its failure or cancellation stops no other. The job without a subject only sums them up.
     fn has_subjects(&self) -> bool {

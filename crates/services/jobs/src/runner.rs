@@ -59,6 +59,7 @@ impl JobRunner {
         if !is_format_3(&*self.jobs.kv).await? {
             return Ok(Progress::Idle(POLL));
         }
+        let is_standby = tenancy::site::refusal(&*self.jobs.kv).await?.is_some();
         let mut all = self.jobs.read_all().await?;
         // Each slice rewrites its record, so the job that has waited longest comes first.
         all.sort_by_key(|(_, revision)| *revision);
@@ -66,11 +67,14 @@ impl JobRunner {
             all.iter().filter(|(job, _)| job.state == JobState::Running).collect();
         self.last_slices.retain(|id, _| running.iter().any(|(job, _)| job.id() == *id));
         for (job, revision) in running {
-            self.start_slice(job, *revision);
+            let rests = |it: &JobIntake| it.kind.name() == job.kind && !it.kind.runs_on_standby();
+            if !(is_standby && self.intakes.iter().any(rests)) {
+                self.start_slice(job, *revision);
+            }
         }
         let mut is_busy = !self.slices.is_empty();
         let mut failure = None;
-        for intake in &mut self.intakes {
+        for intake in self.intakes.iter_mut().filter(|it| !is_standby || it.kind.runs_on_standby()) {
             match guarded(Box::pin(intake.round(&all))).await {
                 Ok(has_submitted) => is_busy |= has_submitted,
                 Err(error) => failure = Some(error),

@@ -5,6 +5,7 @@ use kv::control::{self, FORMAT_VERSION, FUNCTION};
 use kv::{Batch, Key, KvError, Write, commit_known, transact};
 use outbound::{OutboundError, TargetUrl};
 use serde::{Deserialize, Serialize};
+use tenancy::site::{RecordOwner, admit_change};
 use types::{AccountId, Revision, hex};
 
 use crate::{FunctionError, ObjectFunctions};
@@ -127,6 +128,7 @@ impl ObjectFunctions {
             };
             let mut batch = Batch::default();
             control::put(batch.guard(sealer.guard()), key.clone(), read, &function)?;
+            admit_change(&*self.kv, &mut batch, RecordOwner::Tenant(new.tenant)).await?;
             self.failures.lock().remove(&(new.tenant, new.name.clone()));
             Ok(commit_known(&*self.kv, (self.writer)(), batch).await?.map(|_| function))
         })
@@ -147,6 +149,7 @@ impl ObjectFunctions {
             let ((function, read), key) = (self.read(tenant, name).await?, key(tenant, name)?);
             let mut batch = Batch::default();
             batch.unchanged(key.clone(), Some(read)).write(Write::Delete(key));
+            admit_change(&*self.kv, &mut batch, RecordOwner::Tenant(tenant)).await?;
             Ok(commit_known(&*self.kv, (self.writer)(), batch).await?.map(|_| function))
         })
         .await

@@ -6,6 +6,7 @@ use kv::control::{self, FORMAT_VERSION};
 use kv::{Batch, Cursor, Guard, KeyRange, Kv, KvError, Write};
 use serde::{Deserialize, Serialize};
 use tenancy::metering::{Quota, RateLimit};
+use tenancy::site::{RecordOwner, admit_change};
 use tenancy::{account, formats};
 use types::{AccountId, ErrorKind};
 
@@ -98,5 +99,6 @@ pub(crate) async fn plan(
     } else {
         batch.put(key, control::encode(&LimitsRecord { v: FORMAT_VERSION, limits })?);
     }
+    admit_change(kv, &mut batch, RecordOwner::Tenant(tenant)).await?;
     Ok((limits, batch))
 }

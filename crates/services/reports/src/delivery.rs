@@ -5,6 +5,7 @@ use std::time::Duration;
 use costs::PriceBook;
 use kv::{Batch, KvError, commit_known, control, transact};
 use runtime::off_the_runtime;
+use tenancy::site::{RecordOwner, admit_change};
 
 use crate::error::SinkError;
 use crate::handle::Reports;
@@ -93,6 +94,7 @@ impl Reports {
                 return Ok(Some(Some(stored)));
             }
             control::put(&mut batch, key.clone(), Some(revision), &changed)?;
+            admit_change(&*self.kv, &mut batch, RecordOwner::Cluster).await?;
             Ok(commit_known(&*self.kv, (self.writer)(), batch).await?.map(|_| Some(changed)))
         })
         .await

@@ -10,6 +10,7 @@ use objects::Engine;
 use outbound::OutboundClient;
 use runtime::Runtime;
 use tenancy::{Gate, Keychain};
+use tenancy::site::{RecordOwner, admit_change};
 use types::{AccountId, Revision};
 use usage::model::Hour;
 use usage::{Usage, UsageError, parse_period};
@@ -129,9 +130,12 @@ impl Reports {
     /// [`ReportError`].
     #[runtime::boxed]
     pub async fn remove(&self, name: &str) -> Result<Report, ReportError> {
-        let (report, mut batch) = (self.get(name).await?, Batch::default());
+        let report = self.get(name).await?;
+        let mut batch = Batch::default();
         batch.write(Write::Delete(Report::key(name)?));
-        commit_known(&*self.kv, (self.writer)(), batch).await?;
+        admit_change(&*self.kv, &mut batch, RecordOwner::Cluster).await?;
+        let committed = commit_known(&*self.kv, (self.writer)(), batch).await?;
+        committed.ok_or_else(|| KvError::from(kv::Contended))?;
         Ok(report)
     }
 
@@ -177,6 +181,7 @@ impl Reports {
             batch.guard(sealer.guard());
         }
         control::put(&mut batch, key, revision, &report)?;
+        admit_change(&*self.kv, &mut batch, RecordOwner::Cluster).await?;
         Ok(commit_known(&*self.kv, (self.writer)(), batch).await?.map(|_| report))
     }
 }

@@ -67,7 +67,7 @@ impl TableBackups {
     ) -> Result<(), BackupError> {
         let Some(author) = &transfer.author else { return Ok(()) };
         let refused = |refusal: Refusal| match refusal {
-            Refusal::Kv(error) => BackupError::from(error),
+            Refusal::Kv(_) | Refusal::NotPrimary(_) => BackupError::from(refusal),
             Refusal::AccessDenied | Refusal::NoSuchBucket => {
                 let cause =
                     format!("{author} is not authorized to perform {} on the table", A::NAME);

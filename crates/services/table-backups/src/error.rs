@@ -143,6 +143,8 @@ impl From<Refusal> for BackupError {
     fn from(refusal: Refusal) -> Self {
         match refusal {
             Refusal::Kv(error) => error.into(),
+            // The work continues when this site is the primary again.
+            Refusal::NotPrimary(refusal) => KvError::Unavailable(refusal.to_string()).into(),
             Refusal::NoSuchBucket => {
                 Self::Failed("S3NoSuchBucket", "the bucket does not exist".to_owned())
             }

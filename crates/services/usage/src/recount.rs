@@ -88,6 +88,10 @@ impl JobKind for RecountJob {
         Self::NAME
     }
 
+    fn runs_on_standby(&self) -> bool {
+        true
+    }
+
     async fn step(&self, job: &Job) -> Result<StepOutcome, StepError> {
         let stored: Option<RecountCursor> = serde_json::from_value(job.cursor.clone())?;
         let (cursor, mut progress) = match stored {

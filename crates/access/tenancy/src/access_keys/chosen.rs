@@ -168,6 +168,7 @@ impl AccessKeys {
             user,
             generation: None,
             is_chosen: true,
+            configured_at: None,
             limits: KeyLimits::default(),
         }
     }

@@ -5,6 +5,7 @@
 //! milliseconds everywhere.
 
 mod chosen;
+mod configured;
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -18,15 +19,19 @@ use kv::lease::BatchIds;
 use kv::{Batch, Cursor, Entry, Guard, Key, KeyRange, Kv, KvError, Reader, Write, commit_known};
 use runtime::Runtime;
 use serde::{Deserialize, Serialize};
-use types::{AccessKeyId, AccountId, ErrorKind, Revision, UnixMillis, hex, limits};
+use types::{AccessKeyId, AccountId, ClusterId, ErrorKind, Revision, UnixMillis, hex, limits};
 
 pub use self::chosen::{KeyLimits, KeySettings, SECRET_MIN_CHARS};
+pub use self::configured::{ConfiguredTwin, configured_at};
 use crate::credentials::{MadeKey, random_secret};
 use crate::identity::{self, IdentityRevision, SourceKey, User};
 use crate::policy::EntityId;
+use crate::site::AdoptedRoot;
 use crate::{AccessKey, CredentialKind, Credentials, Keychain, Sealer, Secret, control, formats};
 
 const ALL: &str = "/access-keys/";
+/// Covers the keys and the [`AdoptedRoot`], because each watch costs an outside store some work.
+const WATCHED: &str = "/access-keys";
 /// How long to wait before the records are read again when the store did not answer, or there is no keyring yet.
 const PAUSE: Duration = Duration::from_secs(1);
 /// How often all are read again, whatever is heard of changes: a key that was disabled must not go on because somebody on the way has fallen
@@ -57,6 +62,9 @@ struct Record {
     /// Format 3: set if a person has chosen its secret.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_chosen: bool,
+    /// Format 4: the other site of a pair, if this is a copy of a key in that site's configuration.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    configured_at: Option<ClusterId>,
     /// Format 3.
     #[serde(flatten)]
     limits: KeyLimits,
@@ -207,6 +215,11 @@ impl AccessKeys {
         Self { kv, runtime, writer, keychain, credentials }
     }
 
+    /// The keys that this process knows.
+    pub fn credentials(&self) -> &Credentials {
+        &self.credentials
+    }
+
     /// Makes a key of an account's root.
     ///
     /// # Errors
@@ -276,6 +289,7 @@ impl AccessKeys {
             user,
             generation: None,
             is_chosen: false,
+            configured_at: None,
             limits: KeyLimits::default(),
         };
         let stored = control::encode(&record)?;
@@ -469,7 +483,7 @@ impl AccessKeys {
         loop {
             let followed = match self.keychain.keyring() {
                 Some(keyring) => self.follow_with(&keyring).await,
-                None => Ok(ControlFlow::Break(())),
+                None => self.load_root().await.map(ControlFlow::Break),
             };
             match followed {
                 Ok(ControlFlow::Continue(())) => continue,
@@ -490,14 +504,22 @@ impl AccessKeys {
             Some(keyring) => self.load_with(&keyring).await.map(drop),
             None => {
                 self.credentials.note_missing_keyring();
-                Ok(())
+                self.load_root().await
             }
         }
+    }
+
+    async fn load_root(&self) -> Result<(), KvError> {
+        if let Some((root, _)) = AdoptedRoot::read(&*self.kv).await? {
+            self.credentials.adopt_root(root);
+        }
+        Ok(())
     }
 
     /// The same; gives a revision behind which all changes have to be looked at.
     async fn load_with(&self, keyring: &Keyring) -> Result<Revision, KvError> {
         let before = self.kv.settled(kv::Slices::CONTROL).await?;
+        self.load_root().await?;
         let mut all = HashMap::new();
         self.visit(|id, entry| {
             all.insert(id.clone(), (entry.revision, open(&id, &entry.value, keyring)));
@@ -512,7 +534,8 @@ impl AccessKeys {
     async fn follow_with(&self, keyring: &Arc<Keyring>) -> Result<ControlFlow<()>, KvError> {
         let mut end = self.runtime.clock.sleep(RELOAD);
         let before = self.load_with(keyring).await?;
-        let mut watcher = self.kv.watch(&control(ALL)?, before).await?;
+        let mut watcher = self.kv.watch(&control(WATCHED)?, before).await?;
+        let adoption = AdoptedRoot::key()?;
         loop {
             let events = tokio::select! {
                 events = watcher.next() => events?,
@@ -521,6 +544,9 @@ impl AccessKeys {
             };
             let ControlFlow::Continue(events) = events else { return Ok(ControlFlow::Break(())) };
             for event in events {
+                if event.key == adoption {
+                    return Ok(ControlFlow::Continue(()));
+                }
                 self.learn(&event.key, event.value.as_deref(), event.revision);
             }
         }

@@ -7,5 +7,5 @@ use super::actions;
 actions! {
     CE_ACTIONS;
     /// Read the usage and the costs of the tenant.
-    GetCostAndUsage: AccountId = "ce:GetCostAndUsage";
+    GetCostAndUsage: AccountId = "ce:GetCostAndUsage", Read;
 }

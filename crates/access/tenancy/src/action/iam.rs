@@ -2,7 +2,7 @@
 //!
 //! All of them act on a [`crate::IamResource`], so they are values of one type: one copy of the code serves users, groups and roles.
 
-use super::KnownAction;
+use super::{Effect, KnownAction};
 
 macro_rules! iam_actions {
     ($($name:ident)*) => {
@@ -17,9 +17,22 @@ macro_rules! iam_actions {
             pub const ALL: &[Self] = &[$(Self::$name),*];
         }
 
-        pub(super) const IAM_ACTIONS: &[KnownAction] =
-            &[$(KnownAction { name: concat!("iam:", stringify!($name)), reads_object: false }),*];
+        pub(super) const IAM_ACTIONS: &[KnownAction] = &[$(KnownAction {
+            name: concat!("iam:", stringify!($name)),
+            reads_object: false,
+            effect: effect_of(stringify!($name)),
+        }),*];
     };
+}
+
+/// Only three verbs read, so an action with a new verb counts as a write.
+const fn effect_of(operation: &str) -> Effect {
+    match operation.as_bytes() {
+        [b'G', b'e', b't', ..]
+        | [b'L', b'i', b's', b't', ..]
+        | [b'S', b'i', b'm', b'u', b'l', b'a', b't', b'e', ..] => Effect::Read,
+        _ => Effect::Write,
+    }
 }
 
 iam_actions! {
@@ -60,6 +73,11 @@ impl IamAction {
     /// Its name in policies and audit records, such as `iam:GetUser`.
     pub fn name(self) -> &'static str {
         IAM_ACTIONS[self as usize].name
+    }
+
+    /// See [`super::Action::EFFECT`].
+    pub fn effect(self) -> Effect {
+        IAM_ACTIONS[self as usize].effect
     }
 
     /// The action of an operation such as `GetUser`.

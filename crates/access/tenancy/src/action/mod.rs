@@ -20,6 +20,17 @@ pub trait Action: Send + Sync + 'static {
     type Depends: Dependence;
     /// Its name in policies and audit records.
     const NAME: &'static str;
+    /// Whether only the primary of a pair of sites may perform it.
+    const EFFECT: Effect;
+}
+
+/// What an action does to a tenant's data and settings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// It changes nothing, so every site serves it.
+    Read,
+    /// It may change something, or it needs a worker that runs only on a primary.
+    Write,
 }
 
 /// An action on an object that a request may direct at a named version.
@@ -58,6 +69,7 @@ impl Action for ReadOwnSettings {
     type Resource = BucketRef;
     type Depends = Unconditional;
     const NAME: &'static str = "undercroft:ReadOwnSettings";
+    const EFFECT: Effect = Effect::Read;
 }
 
 /// The server's replication of a bucket to a target that an operator has named. See [`crate::Gate::own_replication`].
@@ -68,6 +80,7 @@ impl Action for ReplicateOwnBucket {
     type Resource = BucketRef;
     type Depends = Unconditional;
     const NAME: &'static str = "undercroft:ReplicateOwnBucket";
+    const EFFECT: Effect = Effect::Write;
 }
 
 /// A read of every version in a bucket. No policy names it; see [`crate::Gate::authorize_fork`].
@@ -78,6 +91,7 @@ impl Action for ReadAllVersions {
     type Resource = BucketRef;
     type Depends = Unconditional;
     const NAME: &'static str = "undercroft:ReadAllVersions";
+    const EFFECT: Effect = Effect::Read;
 }
 
 /// An action that the server performs on any bucket for its operator. See [`crate::Gate::for_operator`].
@@ -96,6 +110,7 @@ impl Action for ReadTableSchema {
     type Resource = crate::TableRef;
     type Depends = Unconditional;
     const NAME: &'static str = "undercroft:ReadTableSchema";
+    const EFFECT: Effect = Effect::Read;
 }
 
 /// An action of the catalogue.
@@ -105,6 +120,8 @@ pub struct KnownAction {
     pub name: &'static str,
     /// See [`Dependence::READS_OBJECT`].
     pub reads_object: bool,
+    /// See [`Action::EFFECT`].
+    pub effect: Effect,
 }
 
 /// Every action that this server authorises.
@@ -118,11 +135,11 @@ pub fn find(name: &str) -> Option<KnownAction> {
     all().find(|action| action.name.eq_ignore_ascii_case(name))
 }
 
-/// Defines the actions of a service, and their list. `on OnRevision` marks those that depend on the stored object.
+/// Defines the actions of a service, and their list. Each names its [`Effect`]. `on OnRevision` marks those that depend on the stored object.
 macro_rules! actions {
     (@depends) => { super::Unconditional };
     (@depends $depends:ident) => { super::$depends };
-    ($list:ident; $($(#[$doc:meta])* $name:ident: $resource:ty = $text:literal $(on $depends:ident)?;)*) => {
+    ($list:ident; $($(#[$doc:meta])* $name:ident: $resource:ty = $text:literal, $effect:ident $(on $depends:ident)?;)*) => {
         $(
             $(#[$doc])*
             #[derive(Debug)]
@@ -132,12 +149,14 @@ macro_rules! actions {
                 type Resource = $resource;
                 type Depends = actions!(@depends $($depends)?);
                 const NAME: &'static str = $text;
+                const EFFECT: super::Effect = super::Effect::$effect;
             }
         )*
 
         pub(super) const $list: &[super::KnownAction] = &[$(super::KnownAction {
             name: $text,
             reads_object: <<$name as super::Action>::Depends as super::Dependence>::READS_OBJECT,
+            effect: super::Effect::$effect,
         }),*];
     };
 }

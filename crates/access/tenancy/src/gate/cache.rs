@@ -14,6 +14,7 @@ use crate::account::{Account, TenantSettings};
 use crate::identity::{PolicyRef, StoredPolicy};
 use crate::policy::{KeyValues, NamedPolicy, Policy, PolicyKind};
 use crate::sharing::{BucketAccess, TablePolicy};
+use crate::site::NotPrimary;
 
 /// A map is emptied when the policy texts behind its entries exceed this.
 const CACHED_MAX_BYTES: usize = 4 << 20;
@@ -53,6 +54,7 @@ pub(super) struct TenantState {
     pub(super) revision: Option<Revision>,
     pub(super) settings: TenantSettings,
     pub(super) limit: Option<NamedPolicy>,
+    pub(super) read_only: Option<NotPrimary>,
 }
 
 /// The policy of a resource, and the other access settings of a bucket.
@@ -128,7 +130,7 @@ impl ResourceRules {
 /// The caches of one process.
 #[derive(Default)]
 pub(super) struct GateCache {
-    tenants: BoundedMap<AccountId, Arc<TenantState>>,
+    pub(super) tenants: BoundedMap<AccountId, Arc<TenantState>>,
     /// With the identity revision that they were read at.
     pub(super) grants: BoundedMap<AccessKeyId, (Revision, Arc<Grants>)>,
     /// By the revision of the policy's own record, so all holders share one parsed copy.
@@ -152,10 +154,10 @@ impl GateCache {
         if let Some(known) = self.tenants.get(&id).filter(|known| known.revision == revision) {
             return Ok(known);
         }
-        let mut settings = control::decode::<Account>(key, &found.value)?.settings;
+        let Account { mut settings, read_only, .. } = control::decode(key, &found.value)?;
         let limit = settings.limit.take();
         let limit = limit.map(|text| super::grants::compile("the operator's limit".into(), &text));
-        let state = Arc::new(TenantState { revision, settings, limit });
+        let state = Arc::new(TenantState { revision, settings, limit, read_only });
         self.tenants.insert(id, state.clone(), found.value.len());
         Ok(state)
     }

@@ -9,7 +9,7 @@ use super::cache::{ResourceRules, TenantState};
 use super::grants::Grants;
 use super::pace::StepCounter;
 use super::{AclUse, Gate, Refusal, Requester};
-use crate::action::{Action, Dependence};
+use crate::action::{Action, Dependence, Effect};
 use crate::audit::{AuditEvent, AuditSink};
 use crate::policy::acl::ObjectOwnership;
 use crate::policy::{
@@ -178,15 +178,41 @@ impl Case {
         gate: &Gate,
         requester: Requester<'_>,
         question: Question<'_>,
+        effect: Effect,
     ) -> Result<Option<Box<PendingDecision>>, Refusal> {
         let verdict = self.decide(requester, question);
         gate.key_uses.note(self, requester, question.action);
+        // The policies come first, so that a stranger does not learn the primary's address.
+        if verdict.decision != Decision::Deny {
+            self.require_site(gate, requester, question, effect)?;
+        }
         if let (Decision::NeedsObject, ObjectState::Unread) = (verdict.decision, question.object) {
             return Ok(Some(self.defer(gate, requester, question, decide)));
         }
         self.enforce(gate, requester, question, verdict)?;
         self.note_acl_use(requester.acl_use, (requester.context, requester.keys), question);
         Ok(None)
+    }
+
+    /// Refuses a write on a site that takes none, and reports that refusal.
+    pub(super) fn require_site(
+        &self,
+        gate: &Gate,
+        requester: Requester<'_>,
+        question: Question<'_>,
+        effect: Effect,
+    ) -> Result<(), Refusal> {
+        if effect == Effect::Read {
+            return Ok(());
+        }
+        let mut tenants = self.other_owner.iter().chain(&self.caller_tenant);
+        let mark = tenants.find_map(|tenant| tenant.read_only.clone());
+        let Some(refusal) = mark.or_else(|| gate.write_hold.refusal()) else { return Ok(()) };
+        let reason = Reason::Rule("this site takes no writes");
+        let verdict = Verdict { decision: Decision::Deny, reason, steps: 0 };
+        let access_key = requester.caller.principal().map(|principal| &principal.access_key);
+        self.report(gate.audit.as_deref(), access_key, requester.context, question, verdict);
+        Err(refusal.into())
     }
 
     /// Reports `verdict` to the audit log, and refuses unless it allows.

@@ -19,6 +19,7 @@ impl Gate {
         resource: IamResource,
     ) -> Result<(), Refusal> {
         let (resource, case) = IamResource::resolve(self, requester.caller, resource).await?;
+        let effect = action.effect();
         let (action, object) = (action.name(), ObjectState::Irrelevant);
         let arn = &case.arn_for(action, resource.arn);
         let question = Question { action, arn, object };
@@ -26,10 +27,11 @@ impl Gate {
         if action == IamAction::ChangePassword.name()
             && matches!(case.decide(requester, question).reason, Reason::NoAllow(_))
         {
+            case.require_site(self, requester, question, effect)?;
             let reason = Reason::Rule("users may change their own password");
             let verdict = Verdict { decision: Decision::Allow, reason, steps: 0 };
             return case.enforce(self, requester, question, verdict);
         }
-        case.require(self, requester, question).map(drop)
+        case.require(self, requester, question, effect).map(drop)
     }
 }

@@ -181,6 +181,21 @@ impl Gate {
         &self.write_hold
     }
 
+    /// The answer to a write that needs no proof, such as an operator's; `None` if this process takes writes. It costs a read.
+    ///
+    /// # Errors
+    /// Those of the store.
+    #[runtime::boxed]
+    pub async fn site_refusal(&self) -> Result<Option<NotPrimary>, KvError> {
+        let by_role = crate::site::refusal(&*self.kv).await?;
+        Ok(by_role.or_else(|| self.write_hold.refusal()))
+    }
+
+    /// Whether the last look-up of this tenant has found that the site takes no writes. It reads nothing.
+    pub fn is_read_only(&self, tenant: types::AccountId) -> bool {
+        self.cache.tenants.get(&tenant).is_some_and(|tenant| tenant.read_only.is_some())
+    }
+
     /// The same gate, which reports its decisions to `audit`.
     #[must_use]
     pub fn audited_by(self, audit: Option<Arc<dyn AuditSink>>) -> Self {
@@ -317,7 +332,7 @@ impl Gate {
     /// Looks the bucket up once and gives one answer for each key, in order. Each has condition keys of its own.
     ///
     /// # Errors
-    /// The bucket is missing or cannot be looked up.
+    /// The bucket is missing or cannot be looked up, or this site takes no writes.
     pub async fn authorize_entries<A: Action<Resource = ObjectRef>>(
         &self,
         requester: Requester<'_>,
@@ -329,7 +344,11 @@ impl Gate {
         let (mut answers, mut pacer) = (Vec::new(), DecisionPacer::new(self, tenant));
         for (key, keys) in entries {
             let object = ObjectRef { bucket: bucket.clone(), key };
-            answers.push(self.prove(&case, Requester { keys: &keys, ..requester }, object));
+            match self.prove(&case, Requester { keys: &keys, ..requester }, object) {
+                // This holds for every key, and clients retry only a request that fails as a whole.
+                Err(refusal @ Refusal::NotPrimary(_)) => return Err(refusal),
+                answer => answers.push(answer),
+            }
             pacer.spend(case.steps.take()).await;
         }
         Ok(answers)
@@ -470,7 +489,7 @@ impl Gate {
         let arn = case.arn_for(A::NAME, resource.arn(case));
         let question = case::Question::of::<A>(&arn);
         let pending = case
-            .require(self, requester, question)
+            .require(self, requester, question, A::EFFECT)
             .inspect_err(|_| self.refused_replicas.note(case, requester, question))?;
         let proof = Authorized::new(requester.caller.principal().cloned(), resource, pending);
         Ok(proof.with_floor(case.floor).with_twin(case.pending_twin(self, requester, question)))

@@ -45,7 +45,7 @@ impl Gate {
         let keys = found.keys(keys);
         let QueueCase { case, record, arn } = found;
         let requester = Requester { keys: &keys, ..Requester::new(principal, context) };
-        case.require(self, requester, Question::of::<A>(&arn))?;
+        case.require(self, requester, Question::of::<A>(&arn), A::EFFECT)?;
         let caller_id = case.subject().map(Subject::user_id).unwrap_or_default();
         let queue = QueueRef { address, record, caller_id };
         Ok(Authorized::new(Some(principal.clone()), queue, None).with_floor(case.floor))

@@ -88,7 +88,7 @@ impl TableCase<'_> {
         keys_from: Option<TableId>,
     ) -> Result<Authorized<A>, Refusal> {
         let requester = Requester { caller: self.principal.into(), context, keys, acl_use: None };
-        self.case.require(self.gate, requester, Question::of::<A>(self.arn()))?;
+        self.case.require(self.gate, requester, Question::of::<A>(self.arn()), A::EFFECT)?;
         let table = TableRef { id: keys_from.or(self.table.id), ..self.table.clone() };
         Ok(Authorized::new(Some(self.principal.clone()), table, None).with_floor(self.case.floor))
     }

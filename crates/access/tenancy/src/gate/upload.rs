@@ -63,6 +63,7 @@ impl Gate {
         let Some(principal) = principal else {
             return self.prove(&case, requester, object).map(Into::into);
         };
+        case.require_site(self, requester, question, A::EFFECT)?;
         let reason = Reason::Rule("the caller's tenant may do it to its own uploads");
         let verdict = Verdict { decision: Decision::Allow, reason, steps: 0 };
         case.enforce(self, requester, question, verdict)?;

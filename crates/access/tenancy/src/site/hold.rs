@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use super::{NotPrimary, SiteRole};
+
 /// On while a primary's process has started and has not asked the other site yet, which may have been promoted
 /// meanwhile. The gate then answers each write as unavailable. Clones share the state.
 #[derive(Clone, Debug, Default)]
@@ -22,5 +24,10 @@ impl WriteHold {
     /// Whether writes are held back.
     pub fn is_on(&self) -> bool {
         self.0.load(Ordering::SeqCst)
+    }
+
+    /// The answer to a write while they are held back.
+    pub fn refusal(&self) -> Option<NotPrimary> {
+        self.is_on().then(|| NotPrimary { role: SiteRole::Primary, other_url: String::new() })
     }
 }

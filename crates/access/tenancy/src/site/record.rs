@@ -92,6 +92,15 @@ impl SiteReading {
         Ok(Self(read(kv).await?))
     }
 
+    /// From what a read of [`key`] has found.
+    ///
+    /// # Errors
+    /// The record is damaged.
+    pub fn from_stored(found: Option<kv::Versioned>) -> Result<Self, KvError> {
+        let Some(found) = found else { return Ok(Self(None)) };
+        Ok(Self(Some((control::decode(&key()?, &found.value)?, found.revision))))
+    }
+
     /// `None` in an unpaired cluster.
     pub fn record(&self) -> Option<&SiteRecord> {
         self.0.as_ref().map(|(record, _)| record)

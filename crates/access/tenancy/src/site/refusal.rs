@@ -11,7 +11,7 @@ use super::{SiteRole, read};
 /// This site is not the primary, and has changed nothing. Its text is meant for clients.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NotPrimary {
-    /// What the site does instead.
+    /// What the site does instead. `Primary` stands for a [`WriteHold`](super::WriteHold).
     pub role: SiteRole,
     /// The S3 address of the other site.
     pub other_url: String,
@@ -48,7 +48,11 @@ impl fmt::Display for NotPrimary {
                 f,
                 "this site takes no writes while {other} becomes the primary: try again in a few seconds"
             ),
-            SiteRole::Primary | SiteRole::TakingOver => write!(
+            SiteRole::Primary => write!(
+                f,
+                "this server takes no writes until it has asked the other site for its role: try again in a few seconds"
+            ),
+            SiteRole::TakingOver => write!(
                 f,
                 "this site is becoming the primary and takes no writes yet: try again in a few seconds"
             ),

@@ -32,6 +32,7 @@ impl<A: Action> Action for OnNewBucket<A> {
     type Resource = NewBucket;
     type Depends = Unconditional;
     const NAME: &'static str = A::NAME;
+    const EFFECT: tenancy::action::Effect = A::EFFECT;
 }
 
 pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {

@@ -41,7 +41,9 @@ pub(super) async fn start(
     key: &AccessKey,
 ) -> anyhow::Result<()> {
     let Some(minio) = config.minio.clone() else { return Ok(()) };
-    for it in minio.webhooks.iter().cloned() {
+    // A standby gets its targets from its primary.
+    let takes_writes = control.gate.site_refusal().await?.is_none();
+    for it in minio.webhooks.iter().filter(|_| takes_writes).cloned() {
         let failed = format!("the webhook {} of MINIO_NOTIFY_WEBHOOK_* cannot be set", it.name);
         let (tenant, name, url, token) = (key.account, it.name, it.endpoint, it.token);
         let new = NewTarget {
@@ -66,6 +68,7 @@ pub(super) async fn start(
         seen: BTreeSet::new(),
         minio,
         key: key.clone(),
+        credentials: control.keyring.access_keys.credentials().clone(),
         handles: (control.gate.clone(), control.engine.clone(), control.runtime.clone()),
     };
     folders.step().await.map_err(anyhow::Error::msg)?;
@@ -79,6 +82,7 @@ struct BucketFolders {
     seen: BTreeSet<String>,
     minio: MinioSettings,
     key: AccessKey,
+    credentials: Credentials,
     handles: (Gate, objects::Engine, Runtime),
 }
 
@@ -107,6 +111,11 @@ impl Worker for BucketFolders {
             let Some(bucket) = BucketName::new(&entry.name).ok().filter(|_| is_new) else {
                 continue;
             };
+            let refusal = gate.site_refusal().await.map_err(|error| error.to_string())?;
+            if refusal.is_some() {
+                break;
+            }
+            self.key.account = self.credentials.present_account(self.key.account);
             let made = buckets::make(
                 std::slice::from_ref(&bucket),
                 &self.key,

@@ -112,7 +112,7 @@ pub(super) async fn take_part(
         iam: offers.identities.iam,
         gate: offers.identities.gate,
         owner: cluster.owner(),
-        root_account: cluster.root_account(),
+        first_root: cluster.root_account(),
         writer: writer.clone(),
         jobs: jobs::Jobs::new(kv.clone(), runtime.clone(), writer.clone()),
         health: offers.source,

@@ -6,26 +6,32 @@ use anyhow::Context;
 use control::deleted_tenants::TenantSweeper;
 use host::keyring::{Secrets, record_root_keys};
 use host::secrets::{KEYS, Keys};
+use kv::Kv;
 use kv::lease::BatchIds;
 use objects::Engine;
 use runtime::Workers;
 use tenancy::Credentials;
+use types::AccountId;
 
 use super::Start;
 use crate::buckets;
 use crate::config::ServerConfig;
 use crate::identities::Identities;
 
-/// Brings the records up to date with this start: accounts, holds and the buckets of the settings.
+/// Brings the records up to date with this start: accounts, holds and the buckets of the settings. A standby gets its
+/// accounts, buckets and KMS keys from its primary instead.
 pub(super) async fn prepare_records(
     config: &ServerConfig,
     start: &Start<'_>,
-    keys: &Keys,
+    keys: &mut Keys,
     engine: &Engine,
     workers: &Workers,
 ) -> anyhow::Result<(Secrets, Identities)> {
     let secrets = secrets(config, start, &keys.credentials, engine.clone()).await?;
     let Start { cluster, runtime, .. } = *start;
+    keys.first.account = keys.credentials.present_account(keys.first.account);
+    let refusal = tenancy::site::refusal(&*cluster.kv).await;
+    let takes_writes = refusal.context("the role of this site cannot be read")?.is_none();
     // New access keys must be durable before their account is: a cluster with accounts never makes keys.
     workers.start(cluster.keep_copies(engine.clone(), secrets.files.clone()).await?);
     let sweeper = TenantSweeper {
@@ -33,7 +39,7 @@ pub(super) async fn prepare_records(
         runtime: runtime.clone(),
         writer: secrets.writer.clone(),
     };
-    for account in keys.credentials.accounts() {
+    for account in keys.credentials.accounts().filter(|_| takes_writes) {
         sweeper
             .clear(account)
             .await
@@ -51,12 +57,21 @@ pub(super) async fn prepare_records(
     let identities =
         Identities::new(config, start.cluster, start.runtime, &secrets, start.auditing)?;
     let (gate, now) = (identities.gate.clone(), start.runtime.clock.now());
-    buckets::make(&config.buckets, &keys.first, (gate, engine), config.minio.as_ref(), now).await?;
-    config.kms.create_keys(engine, keys.first.account).await?;
+    // A primary that was killed during a change of its role still has the marks of the former role.
+    if takes_writes && !is_marked(&*cluster.kv, keys.first.account).await? {
+        let minio = config.minio.as_ref();
+        buckets::make(&config.buckets, &keys.first, (gate, engine), minio, now).await?;
+        config.kms.create_keys(engine, keys.first.account).await?;
+    }
     if let Some(is_on) = config.kms.encrypts_by_default() {
         control::encryption::switch::apply_setting(engine, &identities.gate, is_on, now).await?;
     }
     Ok((secrets, identities))
+}
+
+async fn is_marked(kv: &dyn Kv, tenant: AccountId) -> anyhow::Result<bool> {
+    let found = tenancy::account::find(kv, tenant).await.context("the accounts cannot be read")?;
+    Ok(found.is_some_and(|(account, _)| account.read_only.is_some()))
 }
 
 /// Puts root's access keys into the records, and so into backups. A file that the operator names is copied nowhere.

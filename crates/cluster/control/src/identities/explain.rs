@@ -106,6 +106,7 @@ impl ExplainRequest {
                     "the bucket of {resource} does not exist: create it first, because its owner and its policy take part in the decision"
                 )));
             }
+            Err(Refusal::NotPrimary(refusal)) => (Decision::Deny, refusal.to_string()),
             Err(Refusal::Kv(error)) => return Err(error.into()),
         };
         let decision = match decision {

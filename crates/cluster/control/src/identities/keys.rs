@@ -178,7 +178,7 @@ impl Operation for CreateKey {
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
         let tenants = control.tenants();
-        let tenant = self.tenant.unwrap_or_else(|| control.root_account.to_string());
+        let tenant = self.tenant.unwrap_or_else(|| control.root_account().to_string());
         let owner = match tenants.show(&tenant).await {
             Err(TenantsError::Tenant(TenantError::Unknown(_))) => tenants.create(&tenant).await,
             found => found,

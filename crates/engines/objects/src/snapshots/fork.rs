@@ -188,6 +188,9 @@ impl Engine {
                 Ok(_) => {}
                 Err(Refusal::AccessDenied) => return Err(Failure::AccessDenied),
                 Err(Refusal::NoSuchBucket) => return Err(Failure::NoSuchBucket),
+                Err(Refusal::NotPrimary(refusal)) => {
+                    return Err(kv::KvError::Unavailable(refusal.to_string()).into());
+                }
                 Err(Refusal::Kv(error)) => return Err(error.into()),
             }
         }

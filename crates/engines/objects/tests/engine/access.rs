@@ -36,6 +36,7 @@ async fn limit(world: &World) {
         name: None,
         settings,
         identity_counts: Default::default(),
+        read_only: None,
     };
     let key = kv::Key::control(&format!("/tenants/{id}")).expect("a key");
     write(world, key, kv::control::encode(&account).expect("JSON").into()).await;

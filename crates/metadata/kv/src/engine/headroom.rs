@@ -17,7 +17,7 @@ const LAST_SHARE: u64 = 4;
 /// Below this share of the reserve tenants add no record, as a divisor.
 const SCARCE_SHARE: u64 = 2;
 /// The records that an operator adds on the way out of a full store. No tenant can add one.
-const OPERATOR_KINDS: [ControlKind; 12] = [
+const OPERATOR_KINDS: [ControlKind; 14] = [
     control::CLUSTER,
     control::COLLECTION,
     control::HELD_BYTES,
@@ -29,6 +29,8 @@ const OPERATOR_KINDS: [ControlKind; 12] = [
     control::NODE,
     control::REBALANCE,
     control::SHARES,
+    control::SITE,
+    control::SITE_TENANTS,
     control::SWEEP,
 ];
 /// Operators are warned before the reserve is reached: when this share of the file system's size is left above it, as a

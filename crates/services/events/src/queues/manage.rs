@@ -58,7 +58,7 @@ impl Events {
         let mut batch = Batch::default();
         batch.write(Write::Add(queue.count_key(), 0));
         control::put(&mut batch, queue.record_key()?, None, &queue)?;
-        Ok(self.feeds.commit(batch).await?.then_some(queue))
+        Ok(self.commit_definition(queue.tenant, batch).await?.then_some(queue))
     }
 
     /// `None` after a conflict.
@@ -134,7 +134,7 @@ impl Events {
         queue.changed_at_ms = self.feeds.runtime.clock.now();
         let mut batch = Batch::default();
         control::put(&mut batch, queue.record_key()?, Some(read), &queue)?;
-        Ok(self.feeds.commit(batch).await?.then_some(queue))
+        Ok(self.commit_definition(queue.tenant, batch).await?.then_some(queue))
     }
 
     /// Refuses settings that the cluster's format lacks, and a new dead-letter queue that would take no message.
@@ -208,8 +208,9 @@ impl Events {
     pub async fn delete_queue(&self, queue: &EventQueue) -> Result<(), EventError> {
         transact(&self.feeds.runtime, || async {
             let (current, read) = self.reread(queue).await?;
-            let batch = current.deletion(current.record_key()?, read)?;
-            Ok(self.feeds.commit(batch).await?.then_some(()))
+            let mut batch = current.deletion(current.record_key()?, read)?;
+            batch.frees_room();
+            Ok(self.commit_definition(current.tenant, batch).await?.then_some(()))
         })
         .await
     }

@@ -14,6 +14,7 @@ mod room;
 mod sealing;
 mod search;
 mod send;
+mod standby;
 mod sweeper;
 #[cfg(test)]
 mod tests;
@@ -34,6 +35,7 @@ pub use self::room::{QueueHolding, queue_holdings};
 pub use self::sealing::{MessageAttribute, MessageContent};
 pub use self::search::MessageClaim;
 pub use self::send::NewMessage;
+pub use self::standby::queue_definition;
 pub use self::sweeper::QueueSweeper;
 
 /// The most messages in one call that sends or receives.

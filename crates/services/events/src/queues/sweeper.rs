@@ -66,7 +66,11 @@ impl QueueSweeper {
         for queue in self.events.read_all::<EventQueue>(DROPPED_QUEUE, None).await? {
             outcome = outcome.and(self.purge(&queue).await.map_err(EventError::from));
         }
-        let queues = self.events.queues(None).await?;
+        let mut queues = self.events.queues(None).await?;
+        // No client can receive on a standby, so its messages wait until it is the primary again.
+        if !queues.is_empty() && tenancy::site::refusal(&*self.events.feeds.kv).await?.is_some() {
+            queues.clear();
+        }
         let mut former = std::mem::take(&mut self.sightings);
         for queue in queues {
             let mut sightings = former.remove(&queue.generation()).unwrap_or_default();

@@ -91,6 +91,7 @@ fn denied(refusal: Refusal, action: &str, given: &BucketSource) -> ApiError {
     let bucket = given.s3_bucket.as_deref().unwrap_or_default();
     match refusal {
         Refusal::Kv(error) => mapping::failure(error.into()),
+        Refusal::NotPrimary(refusal) => mapping::not_primary(&refusal),
         Refusal::NoSuchBucket => {
             ApiError::invalid(format!("This cluster has no bucket {bucket} of that owner."))
         }

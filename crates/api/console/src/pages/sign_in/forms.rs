@@ -72,7 +72,7 @@ pub(super) async fn with_password(visit: &Visit) -> Outcome {
     let (user, password) = (form.required("user")?, form.text("password"));
     let tenant = form.optional("tenant").map(|typed| typed.to_ascii_lowercase().parse::<Tenant>());
     let tenant = tenant.transpose().map_err(|error| Problem::invalid(error).at("tenant"))?;
-    let tenant = tenant.unwrap_or(Tenant::Number(control.root_account));
+    let tenant = tenant.unwrap_or(Tenant::Number(control.root_account()));
     let replacement = form.optional("new_password").map(|_| new_password(visit)).transpose()?;
     let attempt = begin_attempt(visit, &guesser(&format!("user:{tenant}"), user)).await?;
     let issued = match control.iam.login_with_password((&tenant, user), password, replacement).await

@@ -15,7 +15,7 @@ pub(super) fn register(services: &mut Services<'_>) {
     services
         .add_job_kind(SnapshotJobs { engine: control.engine.clone(), gate: control.gate.clone() });
     services.add_job_kind(control.inventories());
-    services.add_check(InventoryCheck(control.inventories()));
+    services.add_primary_check(InventoryCheck(control.inventories()));
     services.add_check(FunctionCheck(control.functions.clone()));
     if let Some(backups) = &control.table_backups {
         services.add_job_kind(backups.clone());

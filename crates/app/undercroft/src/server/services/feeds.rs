@@ -15,13 +15,13 @@ pub(super) fn register(services: &mut Services<'_>) {
     if let Some(limit) = services.config.queue_limit {
         events.set_queue_limit(limit);
     }
-    services.add_check(EventCheck(events.clone()));
-    services.add_check(LinkCheck(replication.clone()));
+    services.add_primary_check(EventCheck(events.clone()));
+    services.add_primary_check(LinkCheck(replication.clone()));
     services.add_worker(FeedKeeper::new(feeds.clone(), control.engine.clone(), limit));
-    services.add_worker(FeedWorker::new(feeds.clone(), events.clone()));
+    services.add_primary_worker(FeedWorker::new(feeds.clone(), events.clone()));
     services.add_worker(QueueSweeper::new(events.clone()));
-    services.add_worker(FeedWorker::new(feeds.clone(), replication.clone()));
+    services.add_primary_worker(FeedWorker::new(feeds.clone(), replication.clone()));
     services.add_worker(RefusalRecorder(replication.clone()));
-    services.add_worker(RecoveryWorker::new(replication.clone()));
+    services.add_primary_worker(RecoveryWorker::new(replication.clone()));
     services.add_worker(TargetSweeper(replication));
 }

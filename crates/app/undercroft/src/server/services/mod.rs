@@ -20,6 +20,7 @@ use std::sync::Arc;
 
 use control::Control;
 use control::health::{HealthCheck, ServerHealth};
+use control::resting::{PrimaryCheck, PrimaryWorker};
 use front::{RateLimits, TenantTraffic};
 use jobs::JobKind;
 use runtime::Worker;
@@ -63,6 +64,17 @@ impl Services<'_> {
     /// One machine of the cluster runs `worker`, unless it [is local](Worker::is_local).
     fn add_worker(&mut self, worker: impl Worker) {
         self.workers.push(Box::new(worker));
+    }
+
+    /// As [`Self::add_worker`], for a worker that changes or announces tenants' data, and so rests on a standby.
+    fn add_primary_worker(&mut self, worker: impl Worker) {
+        let clock = self.control.runtime.clock.clone();
+        self.add_worker(PrimaryWorker::new(worker, self.control.gate.clone(), clock));
+    }
+
+    /// As [`Self::add_check`], for the check of such a worker.
+    fn add_primary_check(&self, check: impl HealthCheck) {
+        self.add_check(PrimaryCheck { check, gate: self.control.gate.clone() });
     }
 
     /// Lets this machine run the jobs of `kind`.

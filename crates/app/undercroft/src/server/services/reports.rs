@@ -7,6 +7,6 @@ use super::Services;
 
 pub(super) fn register(services: &mut Services<'_>) {
     let reports = services.control.reports();
-    services.add_check(ReportCheck(reports.clone()));
-    services.add_worker(ReportWorker::new(reports));
+    services.add_primary_check(ReportCheck(reports.clone()));
+    services.add_primary_worker(ReportWorker::new(reports));
 }
