@@ -125,6 +125,21 @@ async fn another_runner_resumes_from_the_stored_cursor() {
 }
 
 #[tokio::test]
+async fn a_job_rests_on_a_standby_and_resumes_on_the_primary() {
+    let bed = TestBed::new(true).await;
+    bed.submit("quick").await;
+    for role in ["standby", "primary"] {
+        let site = json!({
+            "v": 1, "pair": "01", "other_url": "https://a.example", "other_cluster": types::ClusterId::new(1),
+            "sealed_secret": "", "epoch": 1, "copy": 1, "keep_deleted_seconds": 1, "role": role,
+        });
+        bed.put("/site", site).await;
+        bed.run_for(5).await;
+        assert_eq!(bed.kind.steps.load(SeqCst) > 0, role == "primary");
+    }
+}
+
+#[tokio::test]
 async fn a_stale_runner_overwrites_neither_a_cursor_nor_a_cancel() {
     for is_cancelled in [false, true] {
         let TestBed { jobs, kind, throttle, .. } = TestBed::new(false).await;

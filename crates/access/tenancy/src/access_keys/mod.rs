@@ -509,7 +509,12 @@ impl AccessKeys {
         }
     }
 
-    async fn load_root(&self) -> Result<(), KvError> {
+    /// Learns of an [`AdoptedRoot`] now, ahead of the watch.
+    ///
+    /// # Errors
+    /// When the store does not answer.
+    #[runtime::boxed]
+    pub async fn load_root(&self) -> Result<(), KvError> {
         if let Some((root, _)) = AdoptedRoot::read(&*self.kv).await? {
             self.credentials.adopt_root(root);
         }

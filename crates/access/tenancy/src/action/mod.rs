@@ -161,3 +161,19 @@ macro_rules! actions {
     };
 }
 use actions;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_sts_and_the_verbs_that_read_pass_a_standby() {
+        let verbs = ["Get", "BatchGet", "List", "Describe", "Query", "Scan", "PartiQLSelect", "Simulate"];
+        for action in all() {
+            let (service, operation) = action.name.split_once(':').expect("a service");
+            let is_read = verbs.iter().any(|verb| operation.starts_with(verb));
+            let is_read = service == "sts" || (is_read && !operation.starts_with("Listen"));
+            assert_eq!(action.effect == Effect::Read, is_read, "{}", action.name);
+        }
+    }
+}
