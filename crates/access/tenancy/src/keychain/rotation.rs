@@ -192,6 +192,25 @@ impl Keychain {
         found.ok_or_else(|| damaged("the record of a rotation of keys"))
     }
 
+    /// Lets a tenant's running rotation begin again at its first table when `batch` commits. A batch that renames a table
+    /// needs this, once for each tenant: a rotation goes by names, and could pass the table.
+    ///
+    /// # Errors
+    /// When the store does not answer.
+    #[runtime::boxed]
+    pub async fn restart_rotation(
+        &self,
+        tenant: AccountId,
+        batch: &mut Batch,
+    ) -> Result<(), KvError> {
+        let key = rotation_key(tenant)?;
+        let Some((progress, read)) = control::read::<Progress>(&*self.inner.kv, &key).await? else {
+            batch.guard(Guard::Absent(key));
+            return Ok(());
+        };
+        control::put(batch, key, Some(read), &Progress { table: None, next: None, ..progress })
+    }
+
     /// Removes all generations but the newest: nothing of the tenant's may be sealed under them. Does nothing when others went on meanwhile.
     ///
     /// # Errors
