@@ -37,6 +37,11 @@ pub enum Failure {
     /// Others changed the same again and again.
     #[error("others change the same item or table again and again: try again")]
     Contended,
+    /// The table's mark refuses writes. The gate usually refuses first, and names the primary.
+    #[error(
+        "nothing was written: this site is not the primary at present, or the table was recovered only for reading"
+    )]
+    ReadOnly,
 }
 
 impl Failure {
@@ -50,7 +55,9 @@ impl Failure {
         match self {
             Self::NoTable => ErrorKind::NotFound,
             Self::Kv(error) => error.kind(),
-            Self::NoKeys | Self::Throttled(_) | Self::Contended => ErrorKind::Unavailable,
+            Self::NoKeys | Self::Throttled(_) | Self::Contended | Self::ReadOnly => {
+                ErrorKind::Unavailable
+            }
             Self::Quota(_) => ErrorKind::Denied,
             Self::Damaged => ErrorKind::Corrupt,
         }
@@ -81,7 +88,8 @@ from_contended!(
     UpdateTableError,
     WriteError,
     TransactError,
-    ReadError
+    ReadError,
+    SiteError
 );
 
 impl From<InvalidKey> for Failure {
@@ -102,6 +110,50 @@ impl From<keys::OpenError> for Failure {
             keys::OpenError::OtherKey => Self::NoKeys,
             keys::OpenError::Damaged => Self::Damaged,
         }
+    }
+}
+
+/// Why the tables of a paired site were not changed, or not completely.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum SiteError {
+    /// Another call or another leader came first.
+    #[error("the state of this site's tables has changed meanwhile")]
+    Superseded,
+    /// The standby cannot apply the primary's log, and needs a fresh copy.
+    #[error("the standby's tables do not fit the primary's log: {0}")]
+    Diverged(&'static str),
+    /// The table was recovered or discarded meanwhile.
+    #[error("this table is not kept here")]
+    NotKept,
+    /// The name for a recovered table is taken.
+    #[error("the tenant has a table {0} already: choose another name with --as")]
+    Exists(types::TableName),
+    /// Anything else.
+    #[error(transparent)]
+    Failure(#[from] Failure),
+}
+
+impl SiteError {
+    /// What the caller must do.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Superseded | Self::Diverged(_) => ErrorKind::Unavailable,
+            Self::NotKept => ErrorKind::NotFound,
+            Self::Exists(_) => ErrorKind::Conflict,
+            Self::Failure(failure) => failure.kind(),
+        }
+    }
+}
+
+impl From<KvError> for SiteError {
+    fn from(error: KvError) -> Self {
+        Failure::from(error).into()
+    }
+}
+
+impl From<InvalidKey> for SiteError {
+    fn from(error: InvalidKey) -> Self {
+        Failure::from(error).into()
     }
 }
 

@@ -29,12 +29,13 @@ pub async fn of_tenant(kv: &dyn Kv, owner: AccountId) -> Result<Vec<TableHolding
     while cursor.peek().await?.is_some() {
         let (mut names, mut keys) = (Vec::new(), Vec::new());
         for entry in cursor.next_some(SMALL_BATCH_MAX_OPS / 2).await? {
+            let table = Table::decode(&entry.value);
+            if table.as_ref().is_some_and(Table::is_hidden) {
+                continue;
+            }
             if let Some((name, id)) = name_of(&entry.key, owner).zip(id_of(&entry.value)) {
                 let first = keys.len();
-                keys.extend(counters(
-                    id,
-                    Table::decode(&entry.value).is_some_and(|it| it.settings.counts_by_slice),
-                ));
+                keys.extend(counters(id, table.is_some_and(|it| it.settings.counts_by_slice)));
                 names.push((name, first..keys.len()));
             }
         }

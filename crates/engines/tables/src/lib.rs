@@ -26,7 +26,7 @@ pub mod throughput;
 pub mod value;
 
 pub use error::{
-    CreateError, DeleteError, Failure, ReadError, StreamError, TransactError, UpdateTableError,
+    CreateError, DeleteError, Failure, ReadError, SiteError, StreamError, TransactError, UpdateTableError,
     WriteError,
 };
 pub use number::{Number, NumberError};

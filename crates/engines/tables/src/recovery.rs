@@ -21,6 +21,15 @@ pub struct TableLog {
     pub cuts: Vec<u64>,
 }
 
+impl TableLog {
+    /// Turns point-in-time recovery on for so many days, or off.
+    pub(crate) fn set_days(&mut self, days: Option<u8>, now: UnixMillis) {
+        let since_ms = self.window.map_or(now, |old| old.earliest(now));
+        let gap_at_ms = self.window.and_then(|old| old.gap_at_ms);
+        self.window = days.map(|days| RecoveryWindow { since_ms, days, gap_at_ms });
+    }
+}
+
 /// The times to which a table can be restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecoveryWindow {

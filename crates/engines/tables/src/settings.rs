@@ -118,6 +118,10 @@ pub struct Stream {
     /// Whether it has a shard in each slice. Needs format 3.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_spread: bool,
+    /// Random if a standby has begun it, and part of the ids of its shards. Each site has its own sequence numbers, so a
+    /// consumer must not resume in a shard of the other site.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub site_tag: Option<u16>,
 }
 
 impl Stream {
@@ -294,6 +298,7 @@ impl Settings {
             begun_at_ms: UnixMillis(now.0.max(earliest_ms)),
             ended_at_ms: None,
             is_spread: self.counts_by_slice,
+            site_tag: None,
         };
         stream.shards().skip(1).try_for_each(|_| definition.take_number().map(drop))?;
         self.streams.push(stream);

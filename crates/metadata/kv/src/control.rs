@@ -175,8 +175,8 @@ kinds! {
     SITE_BUCKETS: "/site-buckets/*/*", Json;
     /// What a site remembers of the other, such as the last heartbeat: by name.
     SITE_STATE: "/site-state/*", Json;
-    /// How far tables have followed to the standby: by purpose and subject.
-    SITE_TABLES: "/site-tables/*/*", Json;
+    /// What the tables of a paired site do, and how far they have followed.
+    SITE_TABLES: "/site-tables", Json;
     /// How far tenants have followed to the standby: by purpose and subject.
     SITE_TENANTS: "/site-tenants/*/*", Json;
     /// A fork that is being filled, or deleted snapshots whose objects are being freed: by bucket.

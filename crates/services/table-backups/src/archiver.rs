@@ -40,7 +40,10 @@ pub struct LoggedTable {
 
 impl LoggedTable {
     /// Adds the record to the batch that turns a log on or off.
-    pub(crate) fn mark(batch: &mut Batch, table: &TableHandle) -> Result<(), KvError> {
+    ///
+    /// # Errors
+    /// None in practice: the record can always be encoded.
+    pub fn mark(batch: &mut Batch, table: &TableHandle) -> Result<(), KvError> {
         let record = Self { v: FORMAT_VERSION, table: table.clone(), failure: None };
         batch.put(TABLE_LOG.key(&[&table.id])?, control::encode(&record)?);
         Ok(())

@@ -51,7 +51,8 @@ pub(crate) fn label(stream: &Stream) -> String {
 
 /// `ShardId` of one of [`Stream::shards`].
 pub(crate) fn shard(stream: &Stream, number: u16) -> String {
-    format!("shardId-{:020}-{number:08x}", stream.begun_at_ms.0)
+    let site = stream.site_tag.unwrap_or(0);
+    format!("shardId-{:020}-{site:04x}{number:04x}", stream.begun_at_ms.0)
 }
 
 /// A stream that a request names.
@@ -206,8 +207,11 @@ mod tests {
             begun_at_ms,
             ended_at_ms: None,
             is_spread: false,
+            site_tag: None,
         };
         assert_eq!(label(&stream), "2026-01-01T00:00:00.123");
         assert_eq!(shard(&stream, 3), "shardId-00000001767225600123-00000003");
+        let at_standby = Stream { site_tag: Some(0xbeef), ..stream };
+        assert_eq!(shard(&at_standby, 3), "shardId-00000001767225600123-beef0003");
     }
 }

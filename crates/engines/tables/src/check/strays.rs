@@ -8,7 +8,7 @@ use types::{TableId, Token};
 use super::{Checker, ProblemKind};
 use crate::schema::job::{self, Job};
 use crate::schema::place::all_of;
-use crate::schema::{Kind, table, transaction};
+use crate::schema::{Kind, site_log, table, transaction};
 
 /// Where the kind stands in a data key.
 const KIND_AT: usize = 1 + Token::LEN;
@@ -83,6 +83,16 @@ impl Found {
             } else if transaction::decode(value).is_none() {
                 let message =
                     format!("The transaction at {} does not decode.", types::hex::encode(key));
+                self.problems.push((ProblemKind::Undecodable, message));
+            }
+            return Step::Next;
+        }
+        if byte == site_log::KIND {
+            if site_log::revision_of(key).is_none() {
+                self.is_no_key(key);
+            } else if site_log::Header::split(value).is_none() {
+                let key = types::hex::encode(key);
+                let message = format!("The change for the standby at {key} does not decode.");
                 self.problems.push((ProblemKind::Undecodable, message));
             }
             return Step::Next;

@@ -5,12 +5,14 @@ use std::sync::Arc;
 
 use kv::{Batch, Guard, Write};
 use tenancy::TableRef;
+use tenancy::identity::StoredPolicy;
 use types::TableId;
 
-use super::{Description, Engine, TableHandle, ValidPolicy, any_table, policies};
+use super::{Description, Engine, TableHandle, ValidPolicy, any_table, policies, site};
 use crate::definition::Definition;
 use crate::error::{CreateError, Failure};
 use crate::schema::job::{self, Job, Work};
+use crate::schema::site_log::PolicyChange;
 use crate::schema::table::{self, Table};
 use crate::settings::{Settings, View};
 
@@ -18,6 +20,7 @@ use crate::settings::{Settings, View};
 pub(super) struct TableDraft {
     place: TableRef,
     table: Table,
+    policy: Option<StoredPolicy>,
     /// What each attempt commits together with the record.
     pub(super) batch: Batch,
 }
@@ -51,13 +54,14 @@ impl Engine {
             let job = Job::new(&place, Work::Trim).encode()?;
             batch.put(job::key(id, number).map_err(Failure::from)?, job);
         }
-        if let Some(policy) = policy {
+        if let Some(policy) = &policy {
             assert_eq!(any_table(&policy.table), any_table(&place), "another table's policy");
             policy.put(&mut batch, id)?;
         } else {
             batch.write(Write::Delete(policies::key(&place)?));
         }
-        Ok(TableDraft { place, table: Table::new(id, now, definition, settings), batch })
+        let policy = policy.map(|valid| valid.policy);
+        Ok(TableDraft { place, table: Table::new(id, now, definition, settings), policy, batch })
     }
 
     /// Commits the table together with `batch`. Gives `None` after a conflict over another record.
@@ -73,12 +77,14 @@ impl Engine {
         // Without the tenant's keys, the table could store no item.
         let tenant = config.keychain.recorded(place.owner).await.map_err(Failure::from)?;
         let tenant = tenant.ok_or(Failure::NoKeys)?;
-        let table = draft.table.sealed_under(tenant.newest);
+        let mark = site::mark_of_new_table(&*config.kv, &mut batch).await?;
+        let table = draft.table.sealed_under(tenant.newest).marked(mark);
         batch.guards.extend_from_slice(&draft.batch.guards);
         batch.writes.extend_from_slice(&draft.batch.writes);
         batch.guard(Guard::Absent(key.clone()));
         batch.guard(tenant.guard);
         batch.put(key.clone(), table.encode()?);
+        site::forward_table(&mut batch, place, &table, PolicyChange::to(draft.policy.clone()))?;
         let made = kv::commit_known(&*config.kv, (config.writer)(), batch).await;
         if let Some(version) = made.map_err(Failure::from)? {
             return Ok(Some(Description {

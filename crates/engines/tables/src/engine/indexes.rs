@@ -12,6 +12,7 @@ use types::{Revision, TableId, limits};
 
 use super::cached_table::{CachedTable, ENTRY_MAX_BYTES};
 use super::restored::is_unreconciled;
+use super::site::Cause;
 use super::{Engine, Inner};
 use crate::definition::Definition;
 use crate::error::{Failure, UpdateTableError};
@@ -132,6 +133,10 @@ impl Inner {
         let Some(known) = known.filter(is_wanted) else {
             return self.finish(found, Batch::default()).await;
         };
+        // A standby gets the primary's removals.
+        if known.table.require_writable().is_err() {
+            return Ok(0);
+        }
         let now = self.config.runtime.clock.certain().seconds();
         let slices = 0..if known.table.settings.is_spread { Slices::DATA } else { 1 };
         let due = |slice| {
@@ -174,6 +179,7 @@ impl Inner {
             let growth = known.change(&mut batch, &at, revision, item.as_ref(), None)?;
             known.grow(&mut batch, growth);
             known.tell(&mut batch, &at, item.as_ref(), None, true)?;
+            known.forward(&mut batch, &at, item.as_ref(), None, Cause::Expiry)?;
         } else {
             batch.guard(Guard::Revision(entry.key.clone(), entry.revision));
             batch.write(Write::Delete(entry.key.clone()));

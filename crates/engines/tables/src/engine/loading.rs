@@ -10,6 +10,7 @@ use tenancy::{Authorized, TableRef};
 use super::cached_table::Growth;
 use super::creation::TableDraft;
 use super::log::TableHandle;
+use super::site::Cause;
 use super::write::fits;
 use super::{Description, Engine};
 use crate::definition::Definition;
@@ -131,6 +132,7 @@ impl Engine {
 
     async fn try_load(&self, table: &TableHandle, items: &[Item]) -> Result<Option<()>, Failure> {
         let known = self.creating(table).await?.ok_or(Failure::NoTable)?;
+        known.table.require_writable()?;
         let placed = items
             .iter()
             .map(|item| Ok((known.places().of(item, None).ok_or(Failure::Damaged)?, item)));
@@ -146,6 +148,7 @@ impl Engine {
                 old.as_ref(),
                 Some(item),
             )?;
+            known.forward(&mut batch, &at, old.as_ref(), Some(item), Cause::Client)?;
             total += growth;
         }
         known.grow(&mut batch, total);
@@ -173,12 +176,10 @@ impl Engine {
         match self.creating(table).await? {
             None => {}
             Some(known) if is_complete => {
+                known.table.require_writable()?;
                 let settings = Settings { phase: None, ..known.table.settings.clone() };
-                known.guard(&mut batch);
-                batch.put(
-                    known.key.clone(),
-                    known.table.with(known.table.definition.clone(), settings).encode()?,
-                );
+                let table = known.table.with(known.table.definition.clone(), settings);
+                known.replace(&mut batch, &table)?;
             }
             Some(known) => batch = known.removal(batch)?,
         }

@@ -37,7 +37,7 @@ pub struct TableHandle {
 }
 
 impl TableHandle {
-    pub(super) fn place(&self) -> TableRef {
+    pub(crate) fn place(&self) -> TableRef {
         TableRef { owner: self.owner, name: self.name.clone(), id: Some(self.id) }
     }
 }
@@ -121,11 +121,7 @@ impl CachedTable {
         });
         change(&mut log, &mut settings);
         settings.log = Some(log).filter(|log| log.window.is_some() || !log.cuts.is_empty());
-        self.guard(&mut batch);
-        batch.put(
-            self.key.clone(),
-            self.table.with(self.table.definition.clone(), settings).encode()?,
-        );
+        self.replace(&mut batch, &self.table.with(self.table.definition.clone(), settings))?;
         Ok(batch)
     }
 
@@ -151,10 +147,7 @@ impl Engine {
         user: LogUser<'_, E>,
     ) -> Result<Option<RecoveryWindow>, E> {
         let change = |log: &mut TableLog, _: &mut Settings| {
-            let (now, old) = (self.inner.config.runtime.clock.now(), log.window);
-            let (since_ms, gap_at_ms) =
-                old.map_or((now, None), |old| (old.earliest(now), old.gap_at_ms));
-            log.window = days.map(|days| RecoveryWindow { since_ms, days, gap_at_ms });
+            log.set_days(days, self.inner.config.runtime.clock.now());
         };
         let user = |table: &TableHandle, described: &Description| {
             let mut batch = user(table, described)?;
@@ -192,6 +185,7 @@ impl Engine {
     ) -> Result<(TableHandle, Description), E> {
         kv::transact(&self.inner.config.runtime, || async {
             let known = self.inner.read_table(place).await?;
+            known.table.require_writable()?;
             let (handle, described) = (known.handle(), self.inner.describe(&known).await?);
             let batch = known.rewrite(user(&handle, &described)?, change)?;
             Ok(self.inner.commit(batch).await?.then_some((handle, described)))

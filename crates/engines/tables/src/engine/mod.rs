@@ -16,6 +16,7 @@ mod quota;
 mod read;
 mod restored;
 mod sealing;
+pub mod site;
 mod sizes;
 mod spreading;
 mod statements;
@@ -30,7 +31,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, OnceLock};
 
 use kv::lease::BatchIds;
-use kv::{Batch, Direction, Guard, KeyRange, Kv, Write, decode_counter};
+use kv::{Batch, Cursor, Direction, Guard, KeyRange, Kv, Write, decode_counter};
 use parking_lot::Mutex;
 use runtime::Runtime;
 use tenancy::action::{
@@ -46,6 +47,8 @@ use crate::error::{CreateError, DeleteError, Failure, UpdateTableError};
 use crate::schema::Kind;
 use crate::schema::job::{self, Job, Work};
 use crate::schema::place::{all_of, collection, counters, counts};
+use crate::schema::site::HIDDEN_PREFIX;
+use crate::schema::site_log::PolicyChange;
 use crate::schema::table::{self, Table};
 use crate::schema::transaction::Quarter;
 use crate::settings::{
@@ -228,6 +231,7 @@ impl Engine {
         let place = proof.into_resource();
         let described = kv::transact(&self.inner.config.runtime, || async {
             let known = self.inner.read_any_table(&place).await?;
+            known.table.require_writable()?;
             let Settings { is_protected, log, .. } = &known.table.settings;
             match log {
                 _ if *is_protected => return Err(DeleteError::Protected),
@@ -334,9 +338,21 @@ impl Engine {
         let range = table::behind(owner, after)?;
         let Some(range) = range else { return Ok((Vec::new(), false)) };
         let max = max.clamp(1, limits::KV_SCAN_MAX_ENTRIES);
-        let page = self.inner.config.kv.scan(&range, max, Direction::Forward).await?;
-        let names = page.entries.iter().filter_map(|entry| table::name_of(&entry.key, owner));
-        Ok((names.collect(), page.more))
+        let mut records = Cursor::live(&*self.inner.config.kv, range).page_entries(max + 1);
+        let mut names = Vec::new();
+        while let Some(entry) = records.next().await? {
+            let Some(name) = table::name_of(&entry.key, owner) else { continue };
+            let is_hidden = name.as_str().starts_with(HIDDEN_PREFIX)
+                && Table::decode(&entry.value).is_some_and(|table| table.is_hidden());
+            if is_hidden {
+                continue;
+            }
+            if names.len() == max {
+                return Ok((names, true));
+            }
+            names.push(name);
+        }
+        Ok((names, false))
     }
 
     /// Removes records of tables that are gone, a portion of each; gives how many were removed. There is nothing left to do when that is
@@ -383,7 +399,7 @@ impl Inner {
     /// Reads the record of a table that serves requests.
     async fn read_table(&self, place: &TableRef) -> Result<Arc<CachedTable>, Failure> {
         let known = self.read_any_table(place).await?;
-        if known.table.settings.phase.is_some() { Err(Failure::NoTable) } else { Ok(known) }
+        if known.serves_requests() { Ok(known) } else { Err(Failure::NoTable) }
     }
 
     /// Reads a table's record. A later table of the same name is not the one that a proof with an id covers.
@@ -417,10 +433,11 @@ impl Inner {
         if all.len() >= KNOWN_MAX {
             all.clear();
         }
-        match known.table.settings.phase {
-            None => all.insert(place.clone(), known.clone()),
-            Some(_) => all.remove(place),
-        };
+        if known.serves_requests() {
+            all.insert(place.clone(), known.clone());
+        } else {
+            all.remove(place);
+        }
         if wanted.is_none_or(|id| id == known.table.id) { Ok(known) } else { Err(Failure::NoTable) }
     }
 
@@ -440,6 +457,7 @@ impl Inner {
     ) -> Result<Description, UpdateTableError> {
         kv::transact(&self.config.runtime, || async {
             let known = self.read_table(place).await?;
+            known.table.require_writable()?;
             let (mut definition, work) = indexes::changed(&known.table, changes)?;
             check_changes(&definition, &known.table.settings, changes)?;
             let now = self.config.runtime.clock.now();
@@ -454,8 +472,7 @@ impl Inner {
                 return Ok(Some(()));
             }
             let mut batch = Batch::default();
-            known.guard(&mut batch);
-            batch.put(known.key.clone(), table.encode()?);
+            known.replace(&mut batch, &table)?;
             if stream.is_none() && matches!(work, Some((_, Work::Drop))) {
                 batch.frees_room();
             }
@@ -516,14 +533,33 @@ impl Inner {
 }
 
 impl CachedTable {
+    fn serves_requests(&self) -> bool {
+        self.table.settings.phase.is_none() && !self.table.is_hidden()
+    }
+
+    /// Adds a change of the table's record that clients see, and that a standby therefore needs.
+    fn replace(&self, batch: &mut Batch, table: &Table) -> Result<(), Failure> {
+        self.guard(batch);
+        batch.put(self.key.clone(), table.encode()?);
+        site::forward_table(batch, &self.place, table, PolicyChange::Keep)
+    }
+
     /// Adds the removal of the table to `batch`.
     fn removal(&self, mut batch: Batch) -> Result<Batch, Failure> {
+        self.table.require_writable()?;
         self.guard(&mut batch);
-        batch.write(Write::Delete(self.key.clone()));
-        batch.write(Write::Delete(policies::key(&self.place)?));
-        batch.put(table::dropped(self.table.id)?, Vec::new());
+        remove_table(&mut batch, &self.place, &self.table)?;
         Ok(batch)
     }
+}
+
+/// Adds the removal of a table whose record `batch` guards.
+fn remove_table(batch: &mut Batch, place: &TableRef, table: &Table) -> Result<(), Failure> {
+    batch.write(Write::Delete(table::key(place)?));
+    batch.write(Write::Delete(policies::key(place)?));
+    batch.put(table::dropped(table.id)?, Vec::new());
+    site::forward_removal(batch, place, table);
+    Ok(())
 }
 
 /// The same place without the id that a decision relied on.

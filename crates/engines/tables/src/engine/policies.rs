@@ -1,5 +1,7 @@
 //! Resource policies of tables. A policy exists only with its table: each change guards the table's record, and DeleteTable removes both.
 
+use std::sync::Arc;
+
 use kv::{Batch, Versioned, Write, control};
 use tenancy::action::{DeleteResourcePolicy, GetResourcePolicy, PutResourcePolicy};
 use tenancy::identity::{StorePolicyError, StoredPolicy};
@@ -8,8 +10,10 @@ use tenancy::sharing::{self, TablePolicy};
 use tenancy::{Authorized, TableRef, formats};
 use types::{Revision, TableId};
 
-use super::{Engine, Inner};
+use super::cached_table::CachedTable;
+use super::{Engine, Inner, site};
 use crate::error::Failure;
+use crate::schema::site_log::PolicyChange;
 
 /// A table's policy was not read or changed.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -60,16 +64,26 @@ pub enum ExpectedPolicy {
 #[derive(Debug)]
 pub struct ValidPolicy {
     pub(super) table: TableRef,
-    policy: StoredPolicy,
+    pub(super) policy: StoredPolicy,
 }
 
 impl ValidPolicy {
     /// Adds its record for the table with this id.
     pub(super) fn put(&self, batch: &mut Batch, table: TableId) -> Result<(), Failure> {
-        let record = TablePolicy { v: control::FORMAT_VERSION, table, policy: self.policy.clone() };
-        batch.put(key(&self.table)?, control::encode(&record)?);
-        Ok(())
+        put(batch, &self.table, table, &self.policy)
     }
+}
+
+/// Adds the record of the policy of the table with this `id`.
+pub(super) fn put(
+    batch: &mut Batch,
+    place: &TableRef,
+    id: TableId,
+    policy: &StoredPolicy,
+) -> Result<(), Failure> {
+    let record = TablePolicy { v: control::FORMAT_VERSION, table: id, policy: policy.clone() };
+    batch.put(key(place)?, control::encode(&record)?);
+    Ok(())
 }
 
 pub(super) fn key(table: &TableRef) -> Result<kv::Key, Failure> {
@@ -111,7 +125,9 @@ impl Engine {
     ) -> Result<Revision, TablePolicyError> {
         let config = &self.inner.config;
         kv::transact(&config.runtime, || async {
-            let (id, found, mut batch) = self.inner.guarded_policy(&valid.table, expected).await?;
+            let (known, found, mut batch) =
+                self.inner.guarded_policy(&valid.table, expected).await?;
+            known.table.require_writable()?;
             let is_same = |found: &Versioned| {
                 let record = control::parse::<TablePolicy>(&found.value);
                 record.is_some_and(|record| record.policy == valid.policy)
@@ -119,7 +135,9 @@ impl Engine {
             if let Some(same) = found.filter(is_same) {
                 return Ok(Some(same.revision));
             }
-            valid.put(&mut batch, id)?;
+            valid.put(&mut batch, known.table.id)?;
+            let change = PolicyChange::Put(valid.policy.clone());
+            site::forward_table(&mut batch, &known.place, &known.table, change)?;
             Ok(kv::commit_known(&*config.kv, (config.writer)(), batch).await?)
         })
         .await
@@ -153,9 +171,11 @@ impl Engine {
     ) -> Result<Option<Revision>, TablePolicyError> {
         let table = proof.resource();
         kv::transact(&self.inner.config.runtime, || async {
-            let (_, found, mut batch) = self.inner.guarded_policy(table, expected).await?;
+            let (known, found, mut batch) = self.inner.guarded_policy(table, expected).await?;
+            known.table.require_writable()?;
             let Some(found) = found else { return Ok(Some(None)) };
             batch.write(Write::Delete(key(table)?));
+            site::forward_table(&mut batch, &known.place, &known.table, PolicyChange::Remove)?;
             Ok(self.inner.commit(batch).await?.then_some(Some(found.revision)))
         })
         .await
@@ -163,12 +183,12 @@ impl Engine {
 }
 
 impl Inner {
-    /// The table's id, its policy's record, and a batch that guards both records.
+    /// The table, its policy's record, and a batch that guards both records.
     async fn guarded_policy(
         &self,
         table: &TableRef,
         expected: ExpectedPolicy,
-    ) -> Result<(TableId, Option<Versioned>, Batch), TablePolicyError> {
+    ) -> Result<(Arc<CachedTable>, Option<Versioned>, Batch), TablePolicyError> {
         let (known, key) = (self.read_table(table).await?, key(table)?);
         let found = self.config.kv.get(&key).await?;
         let revision = found.as_ref().map(|found| found.revision);
@@ -179,6 +199,6 @@ impl Inner {
         let mut batch = Batch::default();
         known.guard(&mut batch);
         batch.unchanged(key, revision);
-        Ok((known.table.id, found, batch))
+        Ok((known, found, batch))
     }
 }

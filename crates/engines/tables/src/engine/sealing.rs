@@ -80,7 +80,8 @@ impl Engine {
 }
 
 impl Inner {
-    /// Turns to the table behind the one that is done. There is none behind the last: then nothing is left under former keys.
+    /// Turns to the table behind the one that is done. There is none behind the last: then only the log for a standby may
+    /// be under former keys.
     async fn next_table(&self, rotation: &Rotation) -> Result<usize, Failure> {
         let owner = rotation.tenant;
         let first = match table::behind(owner, rotation.table.as_ref())? {
@@ -93,7 +94,10 @@ impl Inner {
                 rotation.go_on(&name.ok_or(Failure::Damaged)?, None, &mut batch)?;
                 self.commit(batch).await?;
             }
-            None => self.config.keychain.end_rotation(rotation).await?,
+            None => {
+                self.reseal_site_log(owner).await?;
+                self.config.keychain.end_rotation(rotation).await?;
+            }
         }
         Ok(0)
     }

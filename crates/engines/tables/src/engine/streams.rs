@@ -130,7 +130,7 @@ impl Engine {
         while let Some(entry) = tables.next().await? {
             let Some(name) = table::name_of(&entry.key, owner) else { continue };
             let table = Table::decode(&entry.value).ok_or(Failure::Damaged)?;
-            if table.settings.streams.is_empty() {
+            if table.settings.streams.is_empty() || table.is_hidden() {
                 continue;
             }
             if found.len() == max {

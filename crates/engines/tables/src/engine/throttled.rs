@@ -41,6 +41,7 @@ impl CachedTable {
 
     /// Lets a write in, if there is throughput left: of the table, and of each global index that it may change, as far as it says so itself.
     pub(super) fn admit_write(&self, change: &Change) -> Result<(), Failure> {
+        self.table.require_writable()?;
         self.admit(None, Access::Write)?;
         let Definition { keys, global, .. } = &self.table.definition;
         let may_change = |index: &&Index| match &change.mutation {

@@ -17,6 +17,7 @@ use types::{AccountId, limits};
 
 use super::cached_table::{CachedTable, Growth};
 use super::quota::Reservation;
+use super::site::{Cause, request_digest};
 use super::statements::{key_alone, key_and_more};
 use super::write::{Change, Mutation, Written};
 use super::{Engine, Inner};
@@ -130,6 +131,7 @@ impl Engine {
                 return Ok(Attempt::Done(TransactionResult::Repeated(items)));
             }
             let done = carry_out(&tables, changes, seen, &mut batch)?;
+            forward(&tables, changes, &done, repeatable, &mut batch)?;
             let reserved = inner.reserve_all(changes, &done)?;
             match inner.commit(batch).await {
                 Ok(true) => {
@@ -244,6 +246,8 @@ struct RepeatableToken {
     /// Where it may have been recorded.
     near: Vec<Key>,
     request: Shadow,
+    /// What stands for the request if the other site of a pair has made the transaction.
+    forwarded_request: Option<Shadow>,
 }
 
 impl RepeatableToken {
@@ -251,7 +255,7 @@ impl RepeatableToken {
     fn is_repetition(&self, seen: &Seen, batch: &mut Batch) -> Result<bool, TransactError> {
         if let Some(before) = self.near.iter().find_map(|key| seen.records.get(key)) {
             let before = transaction::decode(&before.value).ok_or(Failure::Damaged)?;
-            let is_same = before == self.request;
+            let is_same = before == self.request || Some(before) == self.forwarded_request;
             return if is_same { Ok(true) } else { Err(TransactError::OtherRequest) };
         }
         for key in &self.near {
@@ -380,11 +384,13 @@ impl Inner {
         self.forget_transactions(account, now).await?;
         let (key, near) =
             (transaction::key(account, now, token), transaction::near(account, now, token));
-        Ok(Some(RepeatableToken { now: key, near, request }))
+        let is_paired = known.table.site.is_some();
+        let forwarded_request = is_paired.then(|| shadow(&request_digest(repeatable.request)));
+        Ok(Some(RepeatableToken { now: key, near, request, forwarded_request }))
     }
 
     /// Removes what is known of an account's old transactions; once in each quarter of an hour.
-    async fn forget_transactions(&self, account: AccountId, now: Quarter) -> Result<(), Failure> {
+    pub(super) async fn forget_transactions(&self, account: AccountId, now: Quarter) -> Result<(), Failure> {
         if self.forgotten.lock().insert(account, now) == Some(now) {
             return Ok(());
         }
@@ -432,6 +438,7 @@ fn carry_out(
     batch: &mut Batch,
 ) -> Result<Vec<Written>, TransactError> {
     let Seen { places, records } = seen;
+    tables.values().try_for_each(|known| known.table.require_writable())?;
     if let Some(error) = places.iter().find_map(|place| place.as_ref().err().filter(is_malformed)) {
         return Err(TransactError::Malformed(error.clone()));
     }
@@ -467,6 +474,37 @@ fn carry_out(
         return Err(TransactError::TooMuch);
     }
     Ok(done)
+}
+
+/// Adds a transaction to the log for the standby, if its tables have one.
+fn forward(
+    tables: &Tables,
+    changes: &[(TableRef, Change)],
+    done: &[Written],
+    repeatable: Option<Repeatable<'_>>,
+    batch: &mut Batch,
+) -> Result<(), Failure> {
+    if !tables.values().any(|known| known.table.is_forwarded()) {
+        return Ok(());
+    }
+    let own_writes = batch.writes.len();
+    let mut first = None;
+    for ((table, change), Written { old, new, .. }) in changes.iter().zip(done) {
+        let known = known(tables, table)?;
+        let at = change.place(known).map_err(|_| Failure::Damaged)?;
+        known.forward(batch, &at, old.as_deref(), new.as_deref(), Cause::Client)?;
+        first.get_or_insert((known, at));
+    }
+    let Some((known, at)) = first else { return Ok(()) };
+    if let Some(repeatable) = repeatable {
+        known.forward_token(batch, &at, repeatable)?;
+    }
+    // A standby never decides whether a transaction fits. This takes far more than 4 MB of old or of stored items.
+    if batch.bytes() > limits::KV_BATCH_MAX_BYTES {
+        batch.writes.truncate(own_writes);
+        super::site::forward_gap(batch, &known.place, &known.table);
+    }
+    Ok(())
 }
 
 /// The size of `batch` without its entries for recovery logs.

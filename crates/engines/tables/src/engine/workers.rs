@@ -7,6 +7,8 @@ use runtime::{Gauge, Progress, Throttle, Urgency, Worker};
 use types::AccountId;
 
 use super::Engine;
+use super::indexes::sum_of;
+use super::site::{LOG_MAX_BYTES, LogTrimmer};
 
 /// How often it is looked for indexes to be filled and for items whose time has come.
 const LOOK: Duration = Duration::from_millis(500);
@@ -21,9 +23,10 @@ impl Engine {
     /// The background loops of this engine, to be started once in a cluster.
     pub fn workers(&self, throttle: Arc<Throttle>) -> Vec<Box<dyn Worker>> {
         let (indexes, gone) = (self.clone(), self.clone());
+        let site_log = LogTrimmer::new(self.clone(), LOG_MAX_BYTES);
         vec![
             Box::new(Indexer { engine: indexes, done: 0 }),
-            Box::new(Sweeper { engine: gone, done: 0, has_spread: false }),
+            Box::new(Sweeper { engine: gone, site_log, done: 0, has_spread: false }),
             self.sealer(throttle),
         ]
     }
@@ -63,6 +66,7 @@ impl Worker for Indexer {
 
 struct Sweeper {
     engine: Engine,
+    site_log: LogTrimmer,
     done: u64,
     has_spread: bool,
 }
@@ -74,13 +78,16 @@ impl Worker for Sweeper {
     }
 
     fn about(&self) -> &'static str {
-        "Removes what is left of tables that were deleted."
+        "Removes what is left of tables that were deleted, and changes that a standby has received."
     }
 
     async fn step(&mut self) -> Result<Progress, String> {
         self.has_spread = self.has_spread
             || self.engine.spread_counters().await.map_err(|error| error.to_string())?;
-        let done = self.engine.sweep().await.map_err(|error| error.to_string())?;
+        // A failure of one must not hold up the other.
+        let trimmed = self.site_log.step().await;
+        let swept = self.engine.sweep().await;
+        let done = sum_of(vec![trimmed, swept]).map_err(|error| error.to_string())?;
         self.done += done as u64;
         Ok(if done > 0 { Progress::More } else { Progress::Idle(SWEEP) })
     }

@@ -11,6 +11,7 @@ use types::limits;
 
 use super::cached_table::CachedTable;
 use super::quota::{Reservation, counted_bytes};
+use super::site::Cause;
 use super::write_coalescer::{Turn, Waiting};
 use super::{Engine, Inner};
 use crate::codec;
@@ -20,10 +21,11 @@ use crate::schema::place::collection;
 use crate::schema::table::Table;
 use crate::value::{ITEM_MAX_BYTES, Item, item_size};
 
-/// Changes of one item that go into one commit when a stream tells each of them: of the largest items, with both images, 7 MB.
+/// Changes of one item that go into one commit when a stream tells each of them: of the largest items, with both images and the
+/// image for a standby, 10 MB.
 const TOLD_AT_ONCE: usize = 8;
 const _: () =
-    assert!((2 * TOLD_AT_ONCE + 3) * limits::KV_VALUE_MAX_BYTES <= limits::KV_BATCH_MAX_BYTES);
+    assert!((3 * TOLD_AT_ONCE + 3) * limits::KV_VALUE_MAX_BYTES <= limits::KV_BATCH_MAX_BYTES);
 
 /// An item before and after a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -348,6 +350,7 @@ impl Inner {
         stored: Option<&Versioned>,
         changes: &[Wanted],
     ) -> Result<Option<Outcomes>, Failure> {
+        known.table.require_writable()?;
         let old = stored.map(|item| known.open(at, &item.value).map(Arc::new)).transpose()?;
         let mut reservation = self.reservation(known.place.owner);
         let (new, done) = carry_out(changes, &known.table, old.clone(), &mut reservation);
@@ -366,6 +369,13 @@ impl Inner {
         known.grow(&mut batch, growth);
         for Written { old, new, .. } in done.iter().flatten() {
             known.tell(&mut batch, at, old.as_deref(), new.as_deref(), false)?;
+            if is_told {
+                // The standby's stream needs each change, too.
+                known.forward(&mut batch, at, old.as_deref(), new.as_deref(), Cause::Client)?;
+            }
+        }
+        if !is_told {
+            known.forward(&mut batch, at, old, new, Cause::Client)?;
         }
         let is_committed = self.commit(batch).await?;
         known.count_write(is_committed && old.is_none());

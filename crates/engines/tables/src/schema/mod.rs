@@ -8,6 +8,8 @@
 //! | `t`, token of the table (4), kind (1), table id (8), … | what is in it: `place.rs` |
 //! | the same with kind `64` | what became of its items: `change.rs`. The stream `ffff` is the log for recovery |
 //! | `t`, token of the account (4), `63`, account (8), quarter (4), token (16) | a transaction that was made: `transaction.rs` |
+//! | `/site-tables`, `/kept-tables/ID` | the state of a paired site, and a table that it has set aside: [`site`] |
+//! | `t`, a token for each slice (4), `66`, revision (8), number (4) | a change that awaits the standby: `site_log.rs` |
 //!
 //! Items and entries of indexes are [`crate::codec`]'s bytes, sealed for their place under the tenant's key. Partition keys are not in the
 //! keys of records, but what stands for them (HMAC); **sort keys are there to be read**, for the order is theirs.
@@ -22,6 +24,8 @@
 pub(crate) mod change;
 pub(crate) mod job;
 pub(crate) mod place;
+pub mod site;
+pub(crate) mod site_log;
 pub mod table;
 pub(crate) mod transaction;
 

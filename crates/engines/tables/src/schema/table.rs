@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use tenancy::TableRef;
 use types::{AccountId, TableId, TableName, UnixMillis};
 
+use super::site::SiteMark;
 use crate::definition::Definition;
 use crate::error::Failure;
 use crate::settings::{Changes, Settings};
@@ -28,6 +29,12 @@ pub struct Table {
     /// The generation of its owner's keys that everything is sealed under which is written into it.
     #[serde(default = "first", skip_serializing_if = "is_first")]
     generation: u32,
+    /// Set on a paired site, and on a table that a site has set aside. Needs format 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) site: Option<SiteMark>,
+    /// The id by which both sites and their clients know it, unless that is `id`. Needs format 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) shared_id: Option<TableId>,
 }
 
 fn first() -> u32 {
@@ -53,6 +60,8 @@ impl Table {
             definition,
             settings,
             generation: first(),
+            site: None,
+            shared_id: None,
         }
     }
 
@@ -61,9 +70,34 @@ impl Table {
         Self { definition, settings, ..self.clone() }
     }
 
+    /// The same table with another mark.
+    pub(crate) fn marked(&self, site: Option<SiteMark>) -> Self {
+        Self { site, ..self.clone() }
+    }
+
+    /// The id that it has on both sites of a pair.
+    pub(crate) fn shared_id(&self) -> TableId {
+        self.shared_id.unwrap_or(self.id)
+    }
+
+    /// Whether its changes go to the log for the standby.
+    pub(crate) fn is_forwarded(&self) -> bool {
+        self.site == Some(SiteMark::Forwarded)
+    }
+
+    /// Whether clients do not see it.
+    pub(crate) fn is_hidden(&self) -> bool {
+        matches!(self.site, Some(SiteMark::Copying { .. } | SiteMark::Kept))
+    }
+
+    /// Passes unless its mark refuses the writes of clients, expiry and jobs.
+    pub(crate) fn require_writable(&self) -> Result<(), Failure> {
+        if self.site.is_none() || self.is_forwarded() { Ok(()) } else { Err(Failure::ReadOnly) }
+    }
+
     /// The id that clients see: a UUID (version 8) made of the table's id and creation time.
     pub fn uuid(&self) -> String {
-        let id = self.id.get();
+        let id = self.shared_id().get();
         let high = id >> 32;
         let middle = (id >> 16) & 0xffff;
         // A UUID has fixed bits for its version and variant.

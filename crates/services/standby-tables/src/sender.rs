@@ -1,0 +1,227 @@
+//! One step of the primary: it begins a copy, or delivers the next commits and the next page of a copy.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use kv::Kv;
+use standby::{CopyProgress, PartError, SendProgress, Shortfall, SiteLink};
+use tables::engine::site::{Beginning, Delivery, ReplicaStatus, SiteTables};
+use tables::schema::site::{CopyStage, LogPosition, OwnLog, Replica};
+use tenancy::site::SiteRecord;
+use types::{Revision, limits};
+
+use crate::wire::{self, Reply};
+use crate::{NAME, part_error};
+
+/// A call takes so much of the log, and so much of a copy.
+const CALL_BYTES: usize = 2 << 20;
+// The last commit may exceed that by half a batch. Without a backlog a page follows, which one scan may exceed.
+const _: () = assert!(
+    2 * CALL_BYTES + limits::KV_BATCH_MAX_BYTES / 2 + (2 << 20) <= standby::BODY_BYTES_MAX
+);
+/// The log's floor rises at most this often, since each rise is a commit.
+const RELEASE_INTERVAL: Duration = Duration::from_secs(1);
+const TABLES_COUNTED_MAX: usize = 100;
+
+/// What one step leaves for the next. Losing it costs a call.
+pub(crate) struct SenderMemory {
+    log: u64,
+    copy: u64,
+    standby: Standby,
+    /// A moment whose changes the standby does not have yet.
+    goal: Option<Moment>,
+    released_at: Option<Duration>,
+}
+
+/// The standby's last answer.
+enum Standby {
+    Unknown,
+    At(ReplicaStatus),
+    ServesNoTables,
+}
+
+/// Every commit that was acknowledged before `at`, on the monotonic clock, has at most this revision.
+#[derive(Clone, Copy)]
+struct Moment {
+    at: Duration,
+    revision: Revision,
+}
+
+impl SenderMemory {
+    pub(crate) fn new(log: &OwnLog, site: &SiteRecord) -> Self {
+        Self { log: log.id, copy: site.copy, standby: Standby::Unknown, goal: None, released_at: None }
+    }
+
+    pub(crate) fn is_of(&self, log: &OwnLog, site: &SiteRecord) -> bool {
+        self.log == log.id && self.copy == site.copy
+    }
+}
+
+pub(crate) struct Sender<'a> {
+    pub(crate) tables: &'a SiteTables,
+    pub(crate) kv: &'a dyn Kv,
+    pub(crate) link: &'a SiteLink,
+    pub(crate) log: OwnLog,
+    pub(crate) copy: u64,
+    /// On the monotonic clock, before any read of this step.
+    pub(crate) began_at: Duration,
+}
+
+impl Sender<'_> {
+    pub(crate) async fn step(&self, memory: &mut SenderMemory) -> Result<SendProgress, PartError> {
+        if matches!(memory.standby, Standby::Unknown) {
+            memory.standby = standby_of(self.call(wire::STATUS, Bytes::new()).await?);
+        }
+        let Standby::At(status) = &memory.standby else { return self.without_tables(memory).await };
+        let status = status.clone();
+        let now = Moment { at: self.began_at, revision: self.kv.revision().await? };
+        let Some(position) = self.position(&status.replica) else {
+            return self.begin(memory, &status).await;
+        };
+        self.release(memory, position).await?;
+        let read = self.tables.read_log(&self.log, position.through, now.revision, CALL_BYTES);
+        let Some(log) = read.await.map_err(part_error)? else {
+            tracing::warn!("the standby needs changes that the tables' log lacks, and gets a fresh copy");
+            return self.begin(memory, &status).await;
+        };
+        let through = log.through;
+        let has_backlog = through < now.revision;
+        let page = match status.replica.copy.as_ref().map(|copy| &copy.stage) {
+            // The log comes first, or it could outgrow its bound and end the copy.
+            Some(CopyStage::Reading(cursor)) if !has_backlog => {
+                let page = self.tables.read_copy_page(cursor.clone(), CALL_BYTES).await;
+                Some(page.map_err(part_error)?)
+            }
+            _ => None,
+        };
+        let mut replica = status.replica;
+        if !log.commits.is_empty() || replica.copy.is_some() {
+            let body = wire::encode_delivery(&Delivery { expected: status.version, log, page })?;
+            match self.call(wire::APPLY, body).await? {
+                Reply::Done(status) => {
+                    replica = status.replica.clone();
+                    memory.standby = Standby::At(status);
+                }
+                Reply::Diverged { status, cause } => {
+                    tracing::warn!(%cause, "the standby cannot apply the tables' log, and gets a fresh copy");
+                    return self.begin(memory, &status).await;
+                }
+                other => return Ok(unfinished(memory, other)),
+            }
+        }
+        if replica.copy.is_some() {
+            return Ok(SendProgress { copying: copying(&replica), missing: missing(&replica), ..go_on() });
+        }
+        Ok(SendProgress {
+            complete_at: complete_at(&mut memory.goal, now, through),
+            missing: missing(&replica),
+            copying: None,
+            has_more: has_backlog,
+        })
+    }
+
+    /// Where the standby goes on in this log, if it does.
+    fn position(&self, replica: &Replica) -> Option<LogPosition> {
+        replica.receiving().filter(|it| it.log == self.log.id && it.copy == self.copy)
+    }
+
+    async fn begin(
+        &self,
+        memory: &mut SenderMemory,
+        status: &ReplicaStatus,
+    ) -> Result<SendProgress, PartError> {
+        let newest = self.kv.revision().await?;
+        let beginning =
+            Beginning { expected: status.version, log: self.log, copy: self.copy, newest };
+        let reply = self.call(wire::BEGIN, standby::encode(&beginning)?).await?;
+        Ok(unfinished(memory, reply))
+    }
+
+    /// Lets the log be trimmed up to what the standby has stored.
+    async fn release(
+        &self,
+        memory: &mut SenderMemory,
+        position: LogPosition,
+    ) -> Result<(), PartError> {
+        let is_due = memory.released_at.is_none_or(|at| at + RELEASE_INTERVAL <= self.began_at);
+        if is_due && position.through > self.log.floor {
+            self.tables.release_log(position).await.map_err(part_error)?;
+            memory.released_at = Some(self.began_at);
+        }
+        Ok(())
+    }
+
+    /// A standby that serves no tables lacks all of them.
+    async fn without_tables(&self, memory: &mut SenderMemory) -> Result<SendProgress, PartError> {
+        let count = self.tables.some_tables(TABLES_COUNTED_MAX).await.map_err(part_error)?.len();
+        let mut progress =
+            SendProgress { complete_at: Some(self.began_at), ..SendProgress::default() };
+        if count > 0 {
+            // Its operator may move it to another store.
+            memory.standby = Standby::Unknown;
+            progress.missing.push(Shortfall {
+                what: "tables".to_owned(),
+                place: "all tenants".to_owned(),
+                count: Some(count as u64),
+                cause: "the standby keeps its metadata in etcd, which serves no tables".to_owned(),
+            });
+        }
+        Ok(progress)
+    }
+
+    async fn call(&self, name: &str, body: Bytes) -> Result<Reply, PartError> {
+        standby::decode(&self.link.call(NAME, name, body).await?)
+    }
+}
+
+fn standby_of(reply: Reply) -> Standby {
+    match reply {
+        Reply::Done(status) | Reply::Stale(status) | Reply::Diverged { status, .. } => {
+            Standby::At(status)
+        }
+        Reply::NoTables => Standby::ServesNoTables,
+    }
+}
+
+/// Ends a step that has only learnt where the standby is.
+fn unfinished(memory: &mut SenderMemory, reply: Reply) -> SendProgress {
+    memory.standby = standby_of(reply);
+    match &memory.standby {
+        Standby::At(status) => SendProgress {
+            copying: copying(&status.replica),
+            missing: missing(&status.replica),
+            ..go_on()
+        },
+        Standby::Unknown | Standby::ServesNoTables => go_on(),
+    }
+}
+
+fn go_on() -> SendProgress {
+    SendProgress { has_more: true, ..SendProgress::default() }
+}
+
+/// The newest known moment whose changes are all at or below `through`. Under a backlog that is an earlier step's.
+fn complete_at(goal: &mut Option<Moment>, now: Moment, through: Revision) -> Option<Duration> {
+    if now.revision <= through {
+        *goal = None;
+        return Some(now.at);
+    }
+    let reached = goal.take_if(|goal| goal.revision <= through);
+    goal.get_or_insert(now);
+    reached.map(|moment| moment.at)
+}
+
+fn copying(replica: &Replica) -> Option<CopyProgress> {
+    let copy = replica.copy.as_ref()?;
+    Some(CopyProgress { unit: "items".to_owned(), done: copy.items, total: None })
+}
+
+fn missing(replica: &Replica) -> Vec<Shortfall> {
+    let damaged = || Shortfall {
+        what: "items or records of tables".to_owned(),
+        place: NAME.to_owned(),
+        count: Some(replica.unreadable),
+        cause: "they are damaged at the primary: `undercroft check` names them".to_owned(),
+    };
+    Vec::from_iter((replica.unreadable > 0).then(damaged))
+}
