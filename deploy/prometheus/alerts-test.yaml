@@ -169,6 +169,21 @@ tests:
           - {labels: '{alertname="UndercroftCorruptionFound"}', value: 1}
           - {labels: '{alertname="UndercroftWorkerFailing"}', value: 1}
 
+  - name: a standby that falls behind and loses its copy, first briefly
+    interval: 1m
+    input_series:
+      - {series: 'undercroft_site_loss_seconds{job="undercroft",instance="a"}', values: 90x3 2x16 90x60}
+      - {series: 'undercroft_site_loss_unknown{job="undercroft",instance="b"}', values: 1x80}
+      - {series: 'undercroft_site_problems{job="undercroft",instance="a"}', values: 1x3 0x16 1x60}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 20m, exp_samples: []}
+      - expr: *firing
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="UndercroftStandbyBehind"}', value: 1}
+          - {labels: '{alertname="UndercroftStandbyIncomplete"}', value: 1}
+          - {labels: '{alertname="UndercroftSitesNeedAttention"}', value: 1}
+
   - name: targets of events and replication that fail, first briefly
     interval: 1m
     input_series:

@@ -213,6 +213,27 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has {{ $value }} changes that a replication target refuses."
           description: Run undercroft replicate status for the cause, and after a remedy undercroft replicate resync.
+      - alert: UndercroftStandbyBehind
+        expr: max by (namespace, job) (undercroft_site_loss_seconds) > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A failover of {{ $labels.job }} would lose {{ $value | humanizeDuration }} of writes."
+          description: Run undercroft site status, and check the line and the other site.
+      - alert: UndercroftStandbyIncomplete
+        expr: max by (namespace, job) (undercroft_site_loss_unknown) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has no standby with a whole copy."
+          description: Run undercroft site status for the progress of the copy, or the reason why there is none.
+      - alert: UndercroftSitesNeedAttention
+        expr: max by (namespace, job) (undercroft_site_problems) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The pair of sites of {{ $labels.job }} needs an operator."
+          description: Run undercroft site status, which names each problem and its remedy.
       - alert: UndercroftWorkerFailing
         expr: avg_over_time(undercroft_worker_state{state="failed"}[10m]) > 0.5
         for: 30m

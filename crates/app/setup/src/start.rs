@@ -61,6 +61,12 @@ impl StartFile {
     /// Returns whether the file needs no further attempt.
     async fn try_once(&self) -> bool {
         let mut found = Findings::default();
+        if let Ok(Some(refusal)) = self.control.gate.site_refusal().await {
+            // The primary applies the file, and its changes follow. After a promotion this site applies it.
+            found.notes.push(format!("this machine's set-up file waits, because {refusal}"));
+            *self.findings.0.lock() = found;
+            return false;
+        }
         match self.apply().await {
             Ok(notes) => found.notes = notes,
             Err(cause) => {

@@ -22,7 +22,7 @@ use crate::setup::{ApplySetup, ExportSecrets, ExportSetup};
 use crate::topology::dedication::DedicateDrive;
 use crate::topology::{classes, drives, losses, nodes, tokens, upgrade};
 use crate::trace::TraceRequests;
-use crate::{metadata, status, tenants};
+use crate::{metadata, site, status, tenants};
 
 /// Every operation. A line here gives it a message on the control socket and, with a route, a path in the admin API and in the OpenAPI document.
 pub static OPERATIONS: &[Entry] = &[
@@ -162,6 +162,16 @@ pub static OPERATIONS: &[Entry] = &[
     Entry::routed::<sealing::StartSealing>(Post, "/v1/sealing"),
     Entry::routed::<logs::GetLogLevel>(Get, "/v1/log/level"),
     Entry::routed::<logs::SetLogLevel>(Post, "/v1/log/level"),
+    Entry::routed::<site::GetSiteStatus>(Get, "/v1/site"),
+    Entry::routed::<site::ListKept>(Get, "/v1/site/kept"),
+    Entry::local::<site::AddSite>(),
+    Entry::local::<site::ChangeSite>(),
+    Entry::local::<site::SwitchOver>(),
+    Entry::local::<site::PromoteSite>(),
+    Entry::local::<site::RejoinSite>(),
+    Entry::local::<site::RemoveSite>(),
+    Entry::local::<site::RecoverKept>(),
+    Entry::local::<site::DiscardKept>(),
     Entry::local::<ApplySetup>(),
     Entry::local::<ExportSetup>(),
     Entry::local::<ExportSecrets>(),
@@ -316,6 +326,10 @@ mod tests {
                 ),
                 ("access_top access_idle access_advice", json!({})),
                 ("trace one_address enable_one_address disable_one_address", json!({})),
+                ("site_status change_site switch_over promote_site", json!({})),
+                ("rejoin_site remove_site list_kept", json!({})),
+                ("add_site", json!({ "to": "x", "access_key": "a", "secret_key": "b" })),
+                ("recover_kept discard_kept", json!({ "id": "x" })),
                 ("export_setup export_secrets", json!({})),
                 (
                     "apply_setup",

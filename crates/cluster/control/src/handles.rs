@@ -61,6 +61,8 @@ pub struct Control {
     pub table_backups: Option<table_backups::TableBackups>,
     /// The switch that lets the S3 address serve DynamoDB; `None` on a store that takes no tables.
     pub one_address: Option<Arc<OneAddress>>,
+    /// This cluster's place in a pair of sites.
+    pub site: standby::LocalSite,
     /// The quotas and rate limits of tenants.
     pub quotas: Arc<quotas::TenantQuotas>,
     /// Reports on drives, metadata and redundancy.

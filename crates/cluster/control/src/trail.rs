@@ -13,7 +13,7 @@ use crate::site_rules;
 const TARGET_FIELDS: &str = "tenant kind name id user group role policies groups boundary forced uses_acls no_limit email no_email url \
                              size objects requests bandwidth \
                              bucket class path file tier geometry filter label all_tenants keyring trust_users trust_tenants trust_provider \
-                             since prices currency keeps_deleted revives dry_run prune only_identities";
+                             since prices currency keeps_deleted revives dry_run prune only_identities accept_incomplete keep_deleted_secs";
 /// The longest value of one argument in a report.
 const VALUE_MAX_CHARS: usize = 256;
 /// Operations that change nothing, although they have no route with `GET`.

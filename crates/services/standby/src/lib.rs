@@ -1,9 +1,43 @@
-//! A pair of sites: one takes writes, and the other is a copy of it.
+//! A pair of sites: the primary takes writes, and the standby is a copy of it.
+//!
+//! This crate has the roles and the line between the sites. `roles` decides, as pure functions; the [`SiteWorker`] of each site's
+//! leader asks the other site, commits those decisions, and puts each [`SitePart`] into its mode. Operators' orders only commit an
+//! intent, so a kill at any step resumes. `report` keeps the account of what a failover would lose.
+//!
+//! Not here: the data itself (`standby-tenants`, `standby-buckets`, `standby-tables`), and HTTP's server side (`api-standby`).
 
+mod answers;
+mod error;
+mod kept;
+mod line;
 mod link;
+mod orders;
+mod pairing;
 mod part;
+mod records;
+mod report;
+mod roles;
+mod senders;
+mod site;
+mod start;
+mod status;
+#[cfg(test)]
+mod tests;
+mod wire;
+mod worker;
 
+pub use answers::{CallKind, VerifiedCall};
+pub use error::SiteError;
+pub use line::{OutboundTransport, SiteTransport};
 pub use link::{BODY_BYTES_MAX, LinkError, PartCalls, SiteLink, decode, encode};
+pub use pairing::PairingRequest;
 pub use part::{
     CopyProgress, Kept, KeptCause, PartError, PartMode, SendProgress, Shortfall, SitePart,
 };
+pub use report::PartReport;
+pub use roles::OrderRefusal;
+pub use site::{LocalSite, SiteConfig};
+pub use start::HeldWorker;
+pub use status::PairView;
+pub use wire::{CALL_HEADER, CallHead, CallReply, PATH_PREFIX, SIGNATURE_HEADER, SigningKey};
+pub use worker::SiteWorker;

@@ -67,7 +67,7 @@ pub enum LinkError {
 }
 
 impl LinkError {
-    /// What the caller must do.
+    /// The caller's next step.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Unreachable(_) | Self::Refused(_) => ErrorKind::Unavailable,

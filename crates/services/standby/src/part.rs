@@ -1,6 +1,6 @@
-//! What a pair of sites needs from each kind of data: tenants, buckets and tables.
+//! The duties of each kind of data in a pair of sites: tenants, buckets and tables.
 
-use std::fmt::Display;
+use std::fmt::{self, Display};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use types::{AccountId, ErrorKind, UnixMillis};
 
 use crate::link::{LinkError, SiteLink};
 
-/// What may commit in a part.
+/// The writers that may commit in a part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PartMode {
     /// The site is not paired. The part records nothing and refuses nothing.
@@ -49,13 +49,13 @@ pub trait SitePart: Send + Sync + 'static {
     async fn receive(&self, site: &SiteRecord, call: &str, body: Bytes)
     -> Result<Bytes, PartError>;
 
-    /// What this site has that is never sent, such as open uploads. The work is bounded.
+    /// The things at this site that are never sent, such as open uploads. The work is bounded.
     async fn left_behind(&self) -> Result<Vec<Shortfall>, PartError>;
 
     /// Some of what this site's clients have made, such as `bucket photos`. Only a site without any may become a standby.
     async fn contents(&self) -> Result<Vec<String>, PartError>;
 
-    /// What was set aside at this site.
+    /// The things that were set aside at this site.
     async fn kept(&self) -> Result<Vec<Kept>, PartError> {
         Ok(Vec::new())
     }
@@ -82,7 +82,7 @@ pub struct SendProgress {
     /// Every change that was acknowledged before this reading of the monotonic clock is durable at the standby, except those in
     /// `missing`. Read the clock before the logs. `None` while that is unknown, or the copy is unfinished.
     pub complete_at: Option<Duration>,
-    /// What the standby lacks or refuses. Each step gives the whole list.
+    /// The things that the standby lacks or refuses. Each step gives the whole list.
     pub missing: Vec<Shortfall>,
     /// Set during a copy or comparison of everything.
     pub copying: Option<CopyProgress>,
@@ -93,24 +93,34 @@ pub struct SendProgress {
 /// Things of one kind that a failover would not find.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Shortfall {
-    /// What they are, such as `open uploads` or `versions of objects`.
+    /// Their kind, such as `open uploads` or `versions of objects`.
     pub what: String,
-    /// Where they are, such as `bucket photos`.
+    /// Their place, such as `bucket photos`.
     pub place: String,
-    /// How many there are at least, if they were counted.
+    /// Their least number, if they were counted.
     pub count: Option<u64>,
-    /// Why the standby lacks them.
+    /// The reason why the standby lacks them.
     pub cause: String,
 }
 
-/// How far a copy of everything is.
+impl Display for Shortfall {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.what)?;
+        if let Some(count) = self.count {
+            write!(f, " ({count})")?;
+        }
+        write!(f, " in {}: {}", self.place, self.cause)
+    }
+}
+
+/// The progress of a copy of everything.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CopyProgress {
-    /// What is counted, such as `buckets`.
+    /// The counted things, such as `buckets`.
     pub unit: String,
-    /// How many are done.
+    /// The number that is done.
     pub done: u64,
-    /// How many there are, if that is known.
+    /// The whole number, if it is known.
     pub total: Option<u64>,
 }
 
@@ -125,7 +135,7 @@ pub struct Kept {
     pub name: String,
     /// Its tenant.
     pub account: AccountId,
-    /// Why it was set aside.
+    /// The reason why it was set aside.
     pub cause: KeptCause,
     /// When it was set aside.
     pub kept_at: UnixMillis,
@@ -133,7 +143,7 @@ pub struct Kept {
     pub expires_at: Option<UnixMillis>,
 }
 
-/// Why something was set aside.
+/// The reason why something was set aside.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum KeptCause {
@@ -147,9 +157,9 @@ pub enum KeptCause {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct PartError {
-    /// What the caller must do.
+    /// The caller's next step.
     pub kind: ErrorKind,
-    /// What happened.
+    /// The cause, for people.
     pub message: String,
 }
 

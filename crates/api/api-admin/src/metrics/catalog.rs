@@ -141,6 +141,10 @@ const CATALOG: &[(&str, &[MetricRow])] = &[
         ("undercroft_replication_doubtful_versions", Gauge, "", "Differences that the last comparisons left alone"),
         ("undercroft_replication_repaired_versions_total", Counter, "", "Versions that a comparison has sent again"),
         ("undercroft_replication_refilled_versions_total", Counter, "", "Versions whose lost bytes were fetched"),
+        ("undercroft_site_role", Gauge, "", "0 unpaired, 1 primary, 2 standby, 3 changing, 4 replaced"),
+        ("undercroft_site_loss_seconds", Gauge, "", "Age of the oldest write that a failover may lose"),
+        ("undercroft_site_loss_unknown", Gauge, "", "1 while a pair's standby has no whole copy"),
+        ("undercroft_site_problems", Gauge, "", "Problems that `site status` names"),
     ]),
     ("Keys and certificates", &[
         ("undercroft_keyring_saved", Gauge, "", "1 while the saved keyring has all keys in use"),

@@ -13,7 +13,7 @@ pub(super) const COMMANDS: &[(&str, &[&str])] = &[
     ),
     ("Track usage and costs", &["usage", "quota", "costs", "price", "access", "report"]),
     ("Work with data", &["snapshot", "function"]),
-    ("Connect other systems", &["event", "replicate", "mirror"]),
+    ("Connect other systems", &["event", "replicate", "site", "mirror"]),
     (
         "Manage the cluster",
         &["node", "drive", "token", "class", "meta", "recover", "upgrade", "one-address"],

@@ -20,6 +20,7 @@ pub(crate) mod remote_keys;
 pub(crate) mod replicate;
 mod reports;
 mod setup;
+mod site;
 mod snapshots;
 mod status;
 mod tables;
@@ -125,6 +126,9 @@ pub enum OperatorCommand {
     /// Copy buckets to another site, and verify the copies.
     #[command(subcommand)]
     Replicate(replicate::ReplicateCommand),
+    /// Keep a standby of the whole cluster, and fail over to it.
+    #[command(subcommand)]
+    Site(site::SiteCommand),
     /// Take snapshots of buckets, and fork them.
     #[command(subcommand)]
     Snapshot(snapshots::SnapshotCommand),
@@ -179,6 +183,7 @@ impl OperatorCommand {
             Self::Report(command) => command.run(),
             Self::Event(command) => command.run(),
             Self::Replicate(command) => command.run(),
+            Self::Site(command) => command.run(),
             Self::Snapshot(command) => command.run(),
             Self::Function(command) => command.run(),
             Self::Job(command) => command.run(),

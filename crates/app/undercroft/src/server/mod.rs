@@ -15,6 +15,7 @@ mod records;
 mod services;
 mod serving;
 mod shutdown;
+mod site;
 
 use std::sync::Arc;
 

@@ -27,6 +27,7 @@ use object_functions::ObjectFunctions;
 use objects::Engine;
 use quotas::TenantQuotas;
 use runtime::{Worker, Workers};
+use standby::LocalSite;
 use table_backups::TableBackups;
 use usage::{EngineInventory, Usage, UsageConfig};
 
@@ -51,6 +52,8 @@ pub(super) struct Offers {
     pub(super) identities: Identities,
     pub(super) table_backups: Option<TableBackups>,
     pub(super) one_address: Option<Arc<OneAddress>>,
+    pub(super) site: LocalSite,
+    pub(super) events: events::Events,
 }
 
 /// The background work that a machine has because of its peers.
@@ -101,7 +104,8 @@ pub(super) async fn take_part(
     let mut control = Control {
         quotas: TenantQuotas::new(kv.clone(), runtime.clone(), writer.clone(), usage.clone()),
         usage,
-        events: events_handle(config, start, &writer, &keychain),
+        events: offers.events,
+        site: offers.site,
         functions: functions_handle(config, start, &writer, &keychain),
         table_backups: offers.table_backups,
         one_address: offers.one_address,
@@ -173,7 +177,7 @@ fn own_part<'a>(
     })
 }
 
-fn events_handle(
+pub(super) fn events_handle(
     config: &ServerConfig,
     start: &Start<'_>,
     writer: &BatchIds,

@@ -33,10 +33,11 @@ use tokio::task::JoinSet;
 
 use super::greeting::{announce, banner, data_facts, made, say};
 use super::health::{health_check, health_source, with_shard_search};
-use super::peers::{Offers, take_part};
+use super::peers::{Offers, events_handle, take_part};
 use super::records::prepare_records;
 use super::shutdown::until_asked;
-use super::{NO_SIGNALS, Start, VERSION, accepted, dialect, services};
+use super::site::SiteHandles;
+use super::{NO_SIGNALS, Start, VERSION, accepted, dialect, services, site};
 use crate::config::{Purpose, ServerConfig};
 use crate::identities::Identities;
 use crate::listeners::{EarlyListeners, Listeners, ServedFaces};
@@ -73,7 +74,19 @@ pub(super) async fn serve_engine(
     let watch = drive_watch(config, cluster, sweeps.clone());
     let (files, access_keys) = (cluster.maker.files(), secrets.access_keys.clone());
     let token = admin_token::find(config.admin_token.clone(), files, &*runtime.entropy)?;
+    let events = events_handle(config, start, &secrets.writer, &secrets.keychain);
+    let site_handles = SiteHandles {
+        secrets: &secrets,
+        gate: &identities.gate,
+        engine: &engine,
+        tables: tables.clone(),
+        events: &events,
+        workers: &workers,
+        own_url: site::own_url(&listeners),
+    };
     let offers = Offers {
+        site: site::local_site(start, site_handles)?,
+        events,
         table_backups: tables.clone().map(|tables| {
             tables::backups(config, cluster, runtime, tables, &engine, &identities.gate, &secrets)
         }),
@@ -97,6 +110,8 @@ pub(super) async fn serve_engine(
     control.quotas.load().await.context("reading the quotas of tenants")?;
     dialect::start(config, &control, &keys.first).await?;
     upkeep.extend(table_workers);
+    let mut greeting = JoinSet::new();
+    let upkeep = site::hold_writes(&control, upkeep, &mut greeting).await?;
     let upkeep = if let Some(duties) = duties { duties.share(upkeep) } else { upkeep };
     let upkeep = with_shard_search(upkeep, &control, &source, config.repair_after).await;
     let (control, credentials) = (Arc::new(control), keys.credentials);
@@ -114,6 +129,8 @@ pub(super) async fn serve_engine(
     let setup = Arc::new(cluster_setup(config, start, &identities, &control, tables.clone()));
     control.setup.get_or_init(|| setup.clone());
     if let Some(file) = &config.setup {
+        // The file's changes are writes, too.
+        runtime::timeout(&*runtime.clock, site::HOLD_WAIT, greeting.join_next()).await;
         setup::apply_at_start(file.clone(), setup, control.clone(), &source).await;
     }
     let served = Served { control, workers, identities, credentials, tables, token, traffic };
@@ -184,6 +201,7 @@ async fn serve_clients(
     let tables_port = listeners.tables_address().ok().map(|address| address.port());
     let dynamodb = tables::face_for_s3_address(config, of_tables.as_ref(), tables_port, &control);
     s3_config.other_faces.push(Box::new(dynamodb));
+    s3_config.other_faces.push(site::face(config, &control, &s3_config.credentials));
     // This face comes last: it takes what the others have left.
     s3_config.other_faces.push(Box::new(OtherServicesFace::new(config.domains.clone())));
     let face = AdminFace {

@@ -1,29 +1,35 @@
 //! The operations on a pair of sites: a primary and its standby.
+//!
+//! Only the control socket offers those that change something: pairing sends every secret of the cluster to another one.
 
+mod check;
 mod reply;
+mod run;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::secret_url::SecretUrl;
+pub use check::SiteCheck;
 pub use reply::{KeptInfo, KeptList, OtherSite, PairStatus, PartStatus, RoleName, SiteStatus};
-pub use standby::{CopyProgress, KeptCause, Shortfall};
+pub use standby::{CopyProgress, KeptCause, OrderRefusal, Shortfall};
 
 /// Shows this site's role, and what a failover would lose.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct GetSiteStatus;
 
 /// Makes an empty cluster the standby of this one.
-#[derive(Serialize, Deserialize, JsonSchema)]
+#[derive(Serialize, Deserialize)]
 pub struct AddSite {
     /// The S3 address of the empty cluster.
-    pub to: String,
-    /// The S3 address at which that cluster reaches this one.
-    pub own_url: String,
+    pub to: SecretUrl,
+    /// The S3 address at which that cluster reaches this one; this machine's listener if absent.
+    pub own_url: Option<SecretUrl>,
     /// A root key of the empty cluster. It is used once, and not stored.
     pub access_key: String,
     /// The secret of that key.
     pub secret_key: String,
-    /// How long the standby keeps a bucket or table that the primary has deleted; 7 days if absent.
+    /// The time for which the standby keeps a bucket or table that the primary has deleted; 7 days if absent.
     pub keep_deleted_secs: Option<u64>,
 }
 
@@ -34,23 +40,23 @@ impl std::fmt::Debug for AddSite {
 }
 
 /// Changes the other site's address, or how long deleted buckets and tables are kept.
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Serialize, Deserialize)]
 pub struct ChangeSite {
     /// The new S3 address of the other site.
-    pub to: Option<String>,
-    /// How long the standby keeps a bucket or table that the primary has deleted. Only the primary takes it.
+    pub to: Option<SecretUrl>,
+    /// The time for which the standby keeps a bucket or table that the primary has deleted. Only the primary takes it.
     pub keep_deleted_secs: Option<u64>,
 }
 
 /// Exchanges the roles of this primary and its standby, without a loss.
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Serialize, Deserialize)]
 pub struct SwitchOver {
-    /// How long writes may pause before this site takes them again; 30 seconds if absent.
+    /// The longest pause of writes, after which this site takes them again; 30 seconds if absent.
     pub timeout_secs: Option<u64>,
 }
 
 /// Makes this standby the primary, after the loss of the other site.
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Serialize, Deserialize)]
 pub struct PromoteSite {
     /// Promotes even a standby whose copy is unfinished.
     #[serde(default)]
@@ -58,11 +64,11 @@ pub struct PromoteSite {
 }
 
 /// Makes this site a copy of the other one again, and sets aside what only this site has.
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Serialize, Deserialize)]
 pub struct RejoinSite;
 
 /// Ends the pair. Each site keeps its data.
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Serialize, Deserialize)]
 pub struct RemoveSite;
 
 /// Lists the buckets and tables that this site has set aside.
@@ -70,7 +76,7 @@ pub struct RemoveSite;
 pub struct ListKept;
 
 /// Gives a bucket or table that was set aside back to its tenant.
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Serialize, Deserialize)]
 pub struct RecoverKept {
     /// Its id in the list, or its former name if only one has that.
     pub id: String,
@@ -79,7 +85,7 @@ pub struct RecoverKept {
 }
 
 /// Deletes a bucket or table that was set aside.
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Serialize, Deserialize)]
 pub struct DiscardKept {
     /// Its id in the list, or its former name if only one has that.
     pub id: String,

@@ -2,7 +2,8 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use standby::{CopyProgress, KeptCause, Shortfall};
+use standby::{CopyProgress, Kept, KeptCause, PairView, PartReport, Shortfall};
+use tenancy::site::SiteRole;
 
 /// This site's place in a pair.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
@@ -18,6 +19,8 @@ pub struct PairStatus {
     pub role: RoleName,
     /// Rises with each change of the primary.
     pub epoch: u64,
+    /// Whether this standby refuses its primary, which was restored or went back in time.
+    pub refuses_primary: bool,
     /// The other site.
     pub other: OtherSite,
     /// A failover now would lose at most the writes of this many milliseconds, and `missing` and `left_behind`.
@@ -25,13 +28,13 @@ pub struct PairStatus {
     pub loss_ms: Option<u64>,
     /// Tenants, buckets and tables, each by itself.
     pub parts: Vec<PartStatus>,
-    /// What the standby should have, and lacks.
+    /// The things that the standby should have, and lacks.
     pub missing: Vec<Shortfall>,
-    /// What the primary has and never sends.
+    /// The things that the primary has and never sends.
     pub left_behind: Vec<Shortfall>,
-    /// How long the standby keeps a bucket or table that the primary has deleted.
+    /// The time for which the standby keeps a bucket or table that the primary has deleted.
     pub keep_deleted_secs: u64,
-    /// What needs an operator, and what to do.
+    /// Each says what is wrong and what to do.
     pub problems: Vec<String>,
 }
 
@@ -60,11 +63,11 @@ pub struct OtherSite {
     pub cluster: String,
     /// Its role; absent if it does not answer.
     pub role: Option<RoleName>,
-    /// Why it does not answer.
+    /// The cause, if it does not answer.
     pub error: Option<String>,
 }
 
-/// How far one kind of data is.
+/// The progress of one kind of data.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct PartStatus {
     /// `tenants`, `buckets` or `tables`.
@@ -73,11 +76,11 @@ pub struct PartStatus {
     pub loss_ms: Option<u64>,
     /// Set during a copy or comparison of everything.
     pub copying: Option<CopyProgress>,
-    /// Why its last step failed.
+    /// The cause, if its last step failed.
     pub error: Option<String>,
 }
 
-/// What this site has set aside.
+/// The things that this site has set aside.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct KeptList {
     /// The oldest first.
@@ -95,10 +98,60 @@ pub struct KeptInfo {
     pub name: String,
     /// The account number of its tenant.
     pub account: String,
-    /// Why it was set aside.
+    /// The reason why it was set aside.
     pub cause: KeptCause,
     /// When it was set aside, in milliseconds since 1970.
     pub kept_at_ms: u64,
     /// When it is discarded; absent if only an operator discards it.
     pub expires_at_ms: Option<u64>,
+}
+
+impl From<SiteRole> for RoleName {
+    fn from(role: SiteRole) -> Self {
+        match role {
+            SiteRole::Primary => Self::Primary,
+            SiteRole::HandingOver => Self::HandingOver,
+            SiteRole::Standby => Self::Standby,
+            SiteRole::TakingOver => Self::TakingOver,
+            SiteRole::Replaced => Self::Replaced,
+        }
+    }
+}
+
+impl From<PairView> for PairStatus {
+    fn from(view: PairView) -> Self {
+ let PairView { site, refuses_primary, other_role, loss_ms, parts, left_behind, problems } = view;
+        let missing = parts.iter().flat_map(|part| part.missing.clone()).collect();
+        let part = |PartReport { name, loss_ms, copying, error, .. }| PartStatus {
+            name,
+            loss_ms,
+            copying,
+            error,
+        };
+        Self {
+            role: site.role.into(),
+            epoch: site.epoch,
+refuses_primary,
+            other: OtherSite {
+                url: site.other_url,
+                cluster: site.other_cluster.to_string(),
+                role: other_role.as_ref().ok().map(|role| (*role).into()),
+                error: other_role.err(),
+            },
+            loss_ms,
+            parts: parts.into_iter().map(part).collect(),
+            missing,
+            left_behind,
+            keep_deleted_secs: site.keep_deleted_seconds,
+            problems,
+        }
+    }
+}
+
+impl From<Kept> for KeptInfo {
+    fn from(Kept { id, kind, name, account, cause, kept_at, expires_at }: Kept) -> Self {
+        let account = account.to_string();
+        let expires_at_ms = expires_at.map(|at| at.0);
+        Self { id, kind, name, account, cause, kept_at_ms: kept_at.0, expires_at_ms }
+    }
 }

@@ -11,6 +11,7 @@ mod patterns;
 mod quotas;
 mod recount;
 mod reports;
+mod site;
 mod space;
 mod tenants;
 mod upkeep;
@@ -45,6 +46,7 @@ const SERVICES: &[fn(&mut Services<'_>)] = &[
     feeds::register,
     datasets::register,
     tenants::register,
+    site::register,
 ];
 
 /// The handles that a service may use, and the place where it adds its workers and health checks.

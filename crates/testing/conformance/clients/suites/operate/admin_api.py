@@ -411,6 +411,7 @@ def main() -> None:
     the_validation_can_fail(api)
     access(api)
     trace_and_address(api)
+    assert api.call("GET /v1/site") == {"pair": None} and api.call("GET /v1/site/kept") == {"kept": []}
     api.call("GET /v1/clock")
     assert api.call("POST /v1/clock/confirm")["is_believed"]
     assert api.call("POST /v1/log/level", body={"filter": "net=warn"}) == {"filter": "info,net=warn", "configured": "info"}

@@ -1,0 +1,209 @@
+//! The account of what a failover would lose.
+//!
+//! A report has ages, not times, so the clocks of two sites are never compared. Each holder adds the time for which it has had the
+//! report, and a site that asks for one adds the whole duration of its call. So an age is never less than the truth.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tenancy::site::SiteRole;
+
+use crate::part::{CopyProgress, Shortfall};
+use crate::roles::SiteStanding;
+
+/// A report names this many shortfalls of one list, and counts the others.
+const SHORTFALLS_MAX: usize = 20;
+/// Tenants choose some of the names in a report.
+const TEXT_CHARS_MAX: usize = 400;
+
+/// The leader's knowledge of the pair.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LossReport {
+    pub(crate) pair: String,
+    /// The ages hold for this copy alone.
+    pub(crate) copy: u64,
+    pub(crate) parts: Vec<PartReport>,
+    pub(crate) left_behind: Vec<Shortfall>,
+    /// Whether the standby knows that its copy is whole. Until then it refuses a promotion, so the primary states no loss.
+    pub(crate) is_known_to_standby: bool,
+    /// The other site's last answer.
+    pub(crate) other: Option<SiteStanding>,
+    /// The cause, if the last question had no answer.
+    pub(crate) line_error: Option<String>,
+    /// The time since the last answer.
+    pub(crate) silent_ms: u64,
+    /// The cause, if a part has not taken its mode.
+    pub(crate) mode_error: Option<String>,
+    /// The time since the leader made this report.
+    pub(crate) age_ms: u64,
+}
+
+/// The progress of one kind of data.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartReport {
+    /// See [`SitePart::name`](crate::SitePart::name).
+    pub name: String,
+    /// The standby has every change that is older than this, except `missing`. `None` while it has no whole copy.
+    pub loss_ms: Option<u64>,
+    /// The things that the standby lacks or refuses.
+    pub missing: Vec<Shortfall>,
+    /// Set during a copy of everything.
+    pub copying: Option<CopyProgress>,
+    /// The cause, if the last step failed.
+    pub error: Option<String>,
+}
+
+/// Rounds up, because an age must not shrink.
+pub(crate) fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
+}
+
+/// Bounds a text, and removes the characters that would steer a terminal.
+pub(crate) fn bounded_text(text: &str) -> String {
+    text.chars().take(TEXT_CHARS_MAX).map(|it| if it.is_control() { ' ' } else { it }).collect()
+}
+
+/// Bounds a list, so that a report fits a record.
+pub(crate) fn bounded(mut shortfalls: Vec<Shortfall>) -> Vec<Shortfall> {
+    let further = shortfalls.len().saturating_sub(SHORTFALLS_MAX);
+    shortfalls.truncate(SHORTFALLS_MAX);
+    for Shortfall { what, place, cause, .. } in &mut shortfalls {
+        for text in [what, place, cause] {
+            *text = bounded_text(text);
+        }
+    }
+    if further > 0 {
+        shortfalls.push(Shortfall {
+            what: "further entries".to_owned(),
+            place: "other places".to_owned(),
+            count: Some(further as u64),
+            cause: "this list is cut short".to_owned(),
+        });
+    }
+    shortfalls
+}
+
+impl LossReport {
+    /// A report that knows nothing about these parts.
+    pub(crate) fn blank<'a>(pair: &str, copy: u64, parts: impl Iterator<Item = &'a str>) -> Self {
+        let part = |name: &str| PartReport { name: name.to_owned(), ..PartReport::default() };
+        Self { pair: pair.to_owned(), copy, parts: parts.map(part).collect(), ..Self::default() }
+    }
+
+    #[must_use]
+    pub(crate) fn aged(mut self, time: Duration) -> Self {
+        let by = millis(time);
+        let losses = self.parts.iter_mut().filter_map(|part| part.loss_ms.as_mut());
+        for age in losses.chain([&mut self.silent_ms, &mut self.age_ms]) {
+            *age = age.saturating_add(by);
+        }
+        self
+    }
+
+    /// The age of the oldest change that the standby may lack.
+    pub(crate) fn loss_ms(&self) -> Option<u64> {
+        self.parts.iter().try_fold(0, |oldest, part| Some(part.loss_ms?.max(oldest)))
+    }
+
+    /// Whether the copy is whole, and the standby has yet to learn that.
+    pub(crate) fn is_news_to_standby(&self) -> bool {
+        self.loss_ms().is_some() && !self.is_known_to_standby
+    }
+
+    /// Takes the news of one part. A change that has arrived stays at the standby, so the loss of one copy never rises by news.
+    pub(crate) fn absorb(&mut self, news: PartReport) {
+        let Some(part) = self.parts.iter_mut().find(|part| part.name == news.name) else { return };
+        let is_newer = news.loss_ms.is_some_and(|new| part.loss_ms.is_none_or(|old| new <= old));
+        if is_newer {
+            part.loss_ms = news.loss_ms;
+        }
+        // The exceptions belong to their age: older news may add to them, but cannot clear them.
+        if is_newer || part.loss_ms.is_none() || part.missing.is_empty() {
+            part.missing = news.missing;
+        }
+        part.copying = news.copying;
+        part.error = news.error;
+    }
+
+    /// Takes the other site's answer to a question that `own` asked. `theirs` is aged by the duration of that call.
+    pub(crate) fn note_answer(&mut self, own: &SiteStanding, other: &SiteStanding, theirs: Self) {
+        self.other = Some(other.clone());
+        self.line_error = None;
+        self.silent_ms = 0;
+        if own.leads() && !other.follows(own.terms()) {
+            // The standby may have lost what it had.
+            self.forget_parts();
+        }
+        let is_known_there = theirs.copy == self.copy && theirs.loss_ms().is_some();
+        self.is_known_to_standby = !own.leads() || is_known_there;
+        let is_source = other.leads() && own.follows(other.terms());
+        if own.role == SiteRole::Standby && is_source && theirs.copy == self.copy {
+            theirs.parts.into_iter().for_each(|part| self.absorb(part));
+            self.left_behind = theirs.left_behind;
+        }
+    }
+
+    pub(crate) fn forget_parts(&mut self) {
+        for part in &mut self.parts {
+            *part = PartReport { name: std::mem::take(&mut part.name), ..PartReport::default() };
+        }
+    }
+
+    /// Whether the two differ in more than the passing of time.
+    pub(crate) fn differs_from(&self, other: &Self) -> bool {
+        self.timeless() != other.timeless()
+    }
+
+    fn timeless(&self) -> Self {
+        let mut report = Self { silent_ms: 0, age_ms: 0, ..self.clone() };
+        report.parts.iter_mut().for_each(|part| part.loss_ms = part.loss_ms.map(|_| 0));
+        report.other.iter_mut().for_each(|other| other.state.beat = 0);
+        report
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn news(name: &str, loss_ms: Option<u64>, missing: usize) -> PartReport {
+        let shortfall = Shortfall {
+            what: "objects".to_owned(),
+            place: "bucket \u{1b}[2Jphotos".to_owned(),
+            count: None,
+            cause: "x".repeat(9999),
+        };
+        let missing = bounded(vec![shortfall; missing]);
+        PartReport { name: name.to_owned(), loss_ms, missing, ..PartReport::default() }
+    }
+
+    #[test]
+    fn the_loss_is_that_of_the_oldest_part_and_unknown_while_one_is() {
+        let mut report = LossReport::blank("p", 1, ["a", "b"].into_iter());
+        report.absorb(news("a", Some(5), 0));
+        assert_eq!(report.loss_ms(), None);
+        report.absorb(news("b", Some(70), 0));
+        assert_eq!(report.aged(Duration::from_micros(1001)).loss_ms(), Some(72));
+    }
+
+    #[test]
+    fn older_news_neither_raises_the_loss_nor_clears_its_exceptions() {
+        let mut report = LossReport::blank("p", 1, ["a"].into_iter());
+        report.absorb(news("a", Some(5), 1));
+        for older in [Some(9), None] {
+            report.absorb(news("a", older, 0));
+            assert_eq!(report.parts, [news("a", Some(5), 1)]);
+        }
+        report.absorb(news("a", Some(4), 0));
+        assert_eq!(report.parts, [news("a", Some(4), 0)]);
+    }
+
+    #[test]
+    fn a_long_list_is_cut_and_counted() {
+        let missing = news("a", None, 1000).missing;
+        assert_eq!(missing.len(), 21);
+        assert_eq!(missing[20].count, Some(980));
+        assert_eq!(missing[0].place, "bucket  [2Jphotos");
+        assert_eq!(missing[0].cause.len(), 400);
+    }
+}

@@ -1,0 +1,185 @@
+//! The loops in which the primary's leader sends, one for each part, so that a part that fails holds back no other.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use runtime::Backoff;
+use tenancy::site::{SiteRecord, SiteRole};
+use tokio::task::JoinSet;
+
+use crate::answers::PART_PREFIX;
+use crate::line::SiteLine;
+use crate::link::{LinkError, PartCalls, SiteLink};
+use crate::part::{SendProgress, SitePart};
+use crate::records::PairReading;
+use crate::report::{PartReport, bounded, bounded_text, millis};
+use crate::roles::CallTerms;
+use crate::site::LocalSite;
+
+const IDLE_PAUSE: Duration = Duration::from_millis(200);
+/// Clients wait during a switchover.
+const HANDOVER_PAUSE: Duration = Duration::from_millis(20);
+const ERROR_PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
+
+/// The time until which this process counts as the leader, on the monotonic clock. A worker that has lost the lease or is paused
+/// takes no more steps, so its tasks end by this.
+#[derive(Clone, Default)]
+pub(crate) struct LeaderTerm(Arc<Mutex<Duration>>);
+
+impl LeaderTerm {
+    pub(crate) fn extend_to(&self, end: Duration) {
+        *self.0.lock() = end;
+    }
+
+    pub(crate) fn lasts_at(&self, now: Duration) -> bool {
+        now < *self.0.lock()
+    }
+}
+
+/// The loops of one epoch, copy and address. Dropping this ends them.
+pub(crate) struct PartSenders {
+    calls: Arc<SignedCalls>,
+    parts: Vec<Arc<Mutex<SenderState>>>,
+    _loops: JoinSet<()>,
+}
+
+struct SignedCalls {
+    line: SiteLine,
+    pair: Mutex<PairReading>,
+    has_called: AtomicBool,
+}
+
+struct SenderState {
+    name: &'static str,
+    progress: SendProgress,
+    error: Option<String>,
+}
+
+#[async_trait::async_trait]
+impl PartCalls for SignedCalls {
+    async fn call(&self, part: &str, name: &str, body: Bytes) -> Result<Bytes, LinkError> {
+        let terms = self.pair.lock().standing.terms();
+        let outcome = self.line.call(&format!("{PART_PREFIX}{part}/{name}"), terms, body).await;
+        self.has_called.store(true, Ordering::Relaxed);
+        outcome
+    }
+}
+
+impl PartSenders {
+    pub(crate) fn start(
+        site: &LocalSite,
+        pair: &PairReading,
+        line: SiteLine,
+        term: &LeaderTerm,
+    ) -> Self {
+        let has_called = AtomicBool::new(false);
+        let calls = Arc::new(SignedCalls { line, pair: Mutex::new(pair.clone()), has_called });
+        let mut loops = JoinSet::new();
+        let mut parts = Vec::new();
+        for part in &site.config.parts {
+            let progress = SendProgress::default();
+            let state = Arc::new(Mutex::new(SenderState { name: part.name(), progress, error: None }));
+            parts.push(state.clone());
+            loops.spawn(send(site.clone(), part.clone(), calls.clone(), state, term.clone()));
+        }
+        Self { calls, parts, _loops: loops }
+    }
+
+    /// Gives the loops the newest records. Returns `false` if these need other loops.
+    pub(crate) fn follow(&self, pair: &PairReading) -> bool {
+        let identity = |it: &PairReading| {
+            let terms = CallTerms { beat: 0, ..it.standing.terms() };
+            (terms, it.site.pair.clone(), it.site.other_url.clone())
+        };
+        let mut known = self.calls.pair.lock();
+        let is_same = identity(&known) == identity(pair) && pair.standing.leads();
+        if is_same {
+            *known = pair.clone();
+        }
+        is_same
+    }
+
+    /// Whether a call has ended since the last such question.
+    pub(crate) fn have_called(&self) -> bool {
+        self.calls.has_called.swap(false, Ordering::Relaxed)
+    }
+
+    /// Whether the standby has every change that was acknowledged until `moment`.
+    pub(crate) fn are_complete_after(&self, moment: Duration) -> bool {
+        self.parts.iter().all(|part| {
+            let part = part.lock();
+            part.progress.missing.is_empty() && part.progress.complete_at > Some(moment)
+        })
+    }
+
+    /// The parts' progress, with ages at `now`.
+    pub(crate) fn reports(&self, now: Duration) -> Vec<PartReport> {
+        let report = |part: &Arc<Mutex<SenderState>>| {
+            let SenderState { name, progress, error } = &*part.lock();
+            PartReport {
+                name: (*name).to_owned(),
+                loss_ms: progress.complete_at.map(|at| millis(now.saturating_sub(at))),
+                missing: progress.missing.clone(),
+                copying: progress.copying.clone(),
+                error: error.clone(),
+            }
+        };
+        self.parts.iter().map(report).collect()
+    }
+}
+
+async fn send(
+    site: LocalSite,
+    part: Arc<dyn SitePart>,
+    calls: Arc<SignedCalls>,
+    state: Arc<Mutex<SenderState>>,
+    term: LeaderTerm,
+) {
+    let link = SiteLink::new(calls.clone());
+    let mut error_pauses = ERROR_PAUSES;
+    while term.lasts_at(site.monotonic()) {
+        let record: SiteRecord = calls.pair.lock().site.clone();
+        let outcome = match runtime::catch_async_panic(part.send(&link, &record)).await {
+            Ok(outcome) => outcome.map_err(|error| error.message),
+            Err(panicked) => Err(panicked.to_string()),
+        };
+        let is_handing_over = record.role == SiteRole::HandingOver;
+        let pause = match &outcome {
+            Ok(progress) if progress.has_more => Duration::ZERO,
+            Ok(_) if is_handing_over => HANDOVER_PAUSE,
+            Ok(_) => IDLE_PAUSE,
+            Err(_) if is_handing_over => IDLE_PAUSE,
+            Err(_) => error_pauses.next_pause(),
+        };
+        if outcome.is_ok() {
+            error_pauses.reset();
+        }
+        state.lock().note(outcome);
+        if pause.is_zero() {
+            tokio::task::yield_now().await;
+        } else {
+            site.sleep(pause).await;
+        }
+    }
+}
+
+impl SenderState {
+    fn note(&mut self, outcome: Result<SendProgress, String>) {
+        match outcome {
+            Ok(progress) => {
+                self.progress = SendProgress { missing: bounded(progress.missing), ..progress };
+                self.error = None;
+            }
+            Err(error) => {
+                let error = bounded_text(&error);
+                if self.error.is_none() {
+                    tracing::warn!(part = self.name, error, "sending to the standby failed; it is tried again");
+                }
+                self.error = Some(error);
+            }
+        }
+    }
+}
