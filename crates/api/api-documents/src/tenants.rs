@@ -32,6 +32,10 @@ impl Shared {
         if matches!(caller, Caller::Operator) {
             tracing::info!(%method, ?tenant, "operator request");
         }
+        if matches!(caller, Caller::Operator) && matches!(*method, Method::PUT | Method::DELETE) {
+            let refusal = self.config.gate.site_refusal().await.map_err(tenancy::Refusal::Kv)?;
+            refusal.map_or(Ok(()), |refusal| Err(tenancy::Refusal::NotPrimary(refusal)))?;
+        }
         let audited = |operation, tenant: &str, result: Result<TenantInfo, TenantsError>| {
             let target = &format!("tenant={}", json!(format!("{tenant:.64}")));
             let error = result.as_ref().err().map(|error| format!("{:?}", error.kind()));

@@ -8,7 +8,7 @@ use objects::{BucketSetup, CreateBucketError, Engine};
 use tenancy::action::CreateBucket;
 use tenancy::identity::StoredPolicy;
 use tenancy::sharing::BucketAccess;
-use tenancy::{AccessKey, Gate, RequestContext};
+use tenancy::{AccessKey, Gate, Refusal, RequestContext};
 use types::{BucketName, UnixMillis};
 
 /// Names separated by commas, semicolons or white space; possibly none.
@@ -46,6 +46,11 @@ pub(crate) async fn make(
         };
         let proof =
             gate.authorize::<CreateBucket>(&caller, bucket.clone(), &RequestContext::at(now)).await;
+        // A primary that was killed during a change of its role must start to complete that change.
+        if let Err(Refusal::NotPrimary(refusal)) = &proof {
+            tracing::warn!(%bucket, "the bucket is not made at this start: {refusal}");
+            continue;
+        }
         let proof = proof.with_context(failed)?;
         let access = minio.map(|minio| {
             let public = minio.public_buckets.iter().find(|(name, _)| name == bucket.as_str());

@@ -6,12 +6,10 @@ use anyhow::Context;
 use control::deleted_tenants::TenantSweeper;
 use host::keyring::{Secrets, record_root_keys};
 use host::secrets::{KEYS, Keys};
-use kv::Kv;
 use kv::lease::BatchIds;
 use objects::Engine;
 use runtime::Workers;
 use tenancy::Credentials;
-use types::AccountId;
 
 use super::Start;
 use crate::buckets;
@@ -57,8 +55,7 @@ pub(super) async fn prepare_records(
     let identities =
         Identities::new(config, start.cluster, start.runtime, &secrets, start.auditing)?;
     let (gate, now) = (identities.gate.clone(), start.runtime.clock.now());
-    // A primary that was killed during a change of its role still has the marks of the former role.
-    if takes_writes && !is_marked(&*cluster.kv, keys.first.account).await? {
+    if takes_writes {
         let minio = config.minio.as_ref();
         buckets::make(&config.buckets, &keys.first, (gate, engine), minio, now).await?;
         config.kms.create_keys(engine, keys.first.account).await?;
@@ -67,11 +64,6 @@ pub(super) async fn prepare_records(
         control::encryption::switch::apply_setting(engine, &identities.gate, is_on, now).await?;
     }
     Ok((secrets, identities))
-}
-
-async fn is_marked(kv: &dyn Kv, tenant: AccountId) -> anyhow::Result<bool> {
-    let found = tenancy::account::find(kv, tenant).await.context("the accounts cannot be read")?;
-    Ok(found.is_some_and(|(account, _)| account.read_only.is_some()))
 }
 
 /// Puts root's access keys into the records, and so into backups. A file that the operator names is copied nowhere.
