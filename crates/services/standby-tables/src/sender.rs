@@ -1,5 +1,6 @@
 //! One step of the primary: it begins a copy, or delivers the next commits and the next page of a copy.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -31,6 +32,8 @@ pub(crate) struct SenderMemory {
     /// A moment whose changes the standby does not have yet.
     goal: Option<Moment>,
     released_at: Option<Duration>,
+    /// The log has no commit above the start of this range and up to its end. So an idle store is not scanned.
+    empty: Range<Revision>,
 }
 
 /// The standby's last answer.
@@ -49,7 +52,7 @@ struct Moment {
 
 impl SenderMemory {
     pub(crate) fn new(log: &OwnLog, site: &SiteRecord) -> Self {
-        Self { log: log.id, copy: site.copy, standby: Standby::Unknown, goal: None, released_at: None }
+        Self { log: log.id, copy: site.copy, standby: Standby::Unknown, goal: None, released_at: None, empty: Range::default() }
     }
 
     pub(crate) fn is_of(&self, log: &OwnLog, site: &SiteRecord) -> bool {
@@ -79,12 +82,17 @@ impl Sender<'_> {
             return self.begin(memory, &status).await;
         };
         self.release(memory, position).await?;
-        let read = self.tables.read_log(&self.log, position.through, now.revision, CALL_BYTES);
+        let is_idle = memory.empty.start == position.through;
+        let after = if is_idle { memory.empty.end } else { position.through };
+        let read = self.tables.read_log(&self.log, after, now.revision, CALL_BYTES);
         let Some(log) = read.await.map_err(part_error)? else {
             tracing::warn!("the standby needs changes that the tables' log lacks, and gets a fresh copy");
             return self.begin(memory, &status).await;
         };
         let through = log.through;
+        if log.commits.is_empty() {
+            memory.empty = position.through..through;
+        }
         let has_backlog = through < now.revision;
         let page = match status.replica.copy.as_ref().map(|copy| &copy.stage) {
             // The log comes first, or it could outgrow its bound and end the copy.
