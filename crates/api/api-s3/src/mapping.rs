@@ -68,6 +68,9 @@ pub(crate) fn failure(error: Failure) -> ApiError {
             tracing::error!("this gateway has been fenced and must be restarted");
             unavailable("This gateway must be restarted; another one can serve the request.")
         }
+        Failure::ReadOnlySite => {
+            unavailable("This site has stopped taking writes. Nothing was changed; try again.")
+        }
         Failure::AccessDenied => Code::AccessDenied.into(),
         Failure::Contended => Code::SlowDown.into(),
         Failure::Damaged(what) => {

@@ -12,6 +12,7 @@ use super::codec::{self, Record, Undecodable};
 use super::key::{self, Home};
 use super::lock::{self, DefaultRetention};
 use super::setting::SettingSet;
+use super::site::{self, SiteFacts};
 use super::{Kind, class};
 
 /// A bucket.
@@ -56,6 +57,8 @@ pub struct BucketFlags {
     pub is_filling: bool,
     /// Set, together with `is_filling`, in a fork that will never be complete. It only chooses the error that clients get.
     pub is_failed_fork: bool,
+    /// Its part in a pair of sites.
+    pub site: SiteFacts,
 }
 
 /// How much of a bucket the counters of [`crate::usage`] cover. It only rises.
@@ -128,6 +131,8 @@ struct Wire {
     is_filling: bool,
     #[prost(bool, tag = "17")]
     is_failed_fork: bool,
+    #[prost(message, optional, tag = "18")]
+    site: Option<site::Wire>,
 }
 
 impl Record for Bucket {
@@ -152,6 +157,7 @@ impl Record for Bucket {
             newest_snapshot: self.flags.newest_snapshot,
             is_filling: self.flags.is_filling,
             is_failed_fork: self.flags.is_failed_fork,
+            site: self.flags.site.to_wire(),
         };
         codec::seal(if self.flags == BucketFlags::default() { 1 } else { 2 }, &wire)
     }
@@ -177,6 +183,7 @@ impl Record for Bucket {
             newest_snapshot: wire.newest_snapshot,
             is_filling: wire.is_filling,
             is_failed_fork: wire.is_failed_fork,
+            site: SiteFacts::from_wire(wire.site).ok_or(Undecodable(Self::NAME))?,
         };
         Ok(Self {
             flags,

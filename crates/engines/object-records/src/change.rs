@@ -15,6 +15,10 @@ use super::{Etag, ObjectHeaders, headers};
 pub const EVENT_CONSUMERS: &str = "events";
 /// The group of those that replicate. Each has the name of its destination.
 pub const REPLICATION_CONSUMERS: &str = "replication";
+/// The group of the one consumer that sends changes to the standby site. It needs format 4.
+pub const SITE_CONSUMERS: &str = "site";
+/// The name of that consumer.
+pub const STANDBY_CONSUMER: &str = "standby";
 
 /// One change.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -45,6 +45,7 @@ pub mod scrub;
 pub mod seal;
 pub mod sealing_scan;
 pub mod setting;
+pub mod site;
 pub mod snapshot;
 pub mod sql;
 pub mod upkeep;

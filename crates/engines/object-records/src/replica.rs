@@ -44,6 +44,8 @@ pub struct ReplicationFacts {
     pub revived_at: Option<UnixMillis>,
     /// For a replica: the bucket of the site that has sent it. MinIO and release 0.3 name none.
     pub origin: Option<BucketId>,
+    /// At a standby site: the [term](crate::site::SiteFacts::term) in which the primary has sent it; else 0. It needs format 4.
+    pub received_in: u64,
 }
 
 /// The identity that a version has on the site that sends it.
@@ -246,6 +248,8 @@ pub(super) struct FactsWire {
     revived_at_ms: Option<u64>,
     #[prost(fixed64, optional, tag = "9")]
     origin: Option<u64>,
+    #[prost(fixed64, tag = "10")]
+    received_in: u64,
 }
 
 impl ReplicationFacts {
@@ -260,6 +264,7 @@ impl ReplicationFacts {
             is_imported: self.is_imported,
             revived_at_ms: self.revived_at.map(|at| at.0),
             origin: self.origin.map(BucketId::get),
+            received_in: self.received_in,
         })
     }
 
@@ -275,6 +280,7 @@ impl ReplicationFacts {
             is_imported: wire.is_imported,
             revived_at: wire.revived_at_ms.map(UnixMillis),
             origin: wire.origin.map(BucketId::new),
+            received_in: wire.received_in,
         })
     }
 }

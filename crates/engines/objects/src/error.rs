@@ -33,6 +33,9 @@ pub enum Failure {
     /// This process's writer session has ended: it must be restarted.
     #[error("this gateway has been fenced and must be restarted")]
     Fenced,
+    /// The bucket's site is a standby, or is changing its role. Nothing was changed.
+    #[error("this site takes no writes at present")]
+    ReadOnlySite,
     /// Others kept changing what this relied on, past the retry budget.
     #[error("too many concurrent writes to the same name")]
     Contended,
@@ -80,6 +83,7 @@ impl Failure {
             Self::AccessDenied => Self::AccessDenied,
             Self::Unknown => Self::Unknown,
             Self::Fenced => Self::Fenced,
+            Self::ReadOnlySite => Self::ReadOnlySite,
             Self::Contended => Self::Contended,
             Self::Damaged(what) => Self::Damaged(what),
             Self::Read(error) => Self::Read(error.clone()),
@@ -118,7 +122,7 @@ impl Failure {
             Self::Kv(error) => error.kind(),
             Self::AccessDenied | Self::Quota(_) => ErrorKind::Denied,
             Self::Unknown => ErrorKind::Unknown,
-            Self::Fenced | Self::Contended => ErrorKind::Unavailable,
+            Self::Fenced | Self::ReadOnlySite | Self::Contended => ErrorKind::Unavailable,
             Self::Damaged(_) | Self::Read(ReadError::Corrupt) => ErrorKind::Corrupt,
             Self::Read(ReadError::Unavailable | ReadError::Busy) => ErrorKind::Unavailable,
             Self::Store(StoreError::TooFewDrives | StoreError::Busy) => ErrorKind::Unavailable,

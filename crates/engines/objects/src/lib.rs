@@ -18,6 +18,7 @@ mod repair;
 mod scrub;
 mod sealing;
 mod settings;
+mod site;
 mod snapshots;
 mod transition;
 mod upkeep;
@@ -69,6 +70,11 @@ pub use settings::feeds::{ChangesReplication, ReplicationStatus};
 pub use settings::sharing::{ReadsBucketAccess, SharingError};
 pub use settings::stored::{StoredSetting, StoredSettingError};
 pub use settings::versioning::VersioningError;
+pub use site::{
+    BodySource, BucketCopy, BucketDescription, BucketSurvey, CopyAddress, Evidence, ExportedSlot,
+    FollowedBuckets, RowPage, RowPosition, SiteBucket, SiteError, SitePiece, SlotChange,
+    SlotOutcome, Stage, StageName, VersionRow,
+};
 pub use snapshots::{BucketLineage, WorkStep};
 pub use upkeep::audit::{Audit, Strays, Tally};
 pub use upkeep::forecast::ClassForecast;

@@ -117,6 +117,15 @@ impl<'a> FeedEdit<'a> {
         Ok(())
     }
 
+    /// Adds a consumer that has no lane, and does not exist yet. It begins at the head, with these `notes`.
+    pub fn subscribe_pulling(&mut self, group: &str, name: &str, notes: serde_json::Value) {
+        let consumer = format!("{group}.{name}");
+        let mut state = ConsumerState::at(self.head);
+        state.notes = notes;
+        self.set_state(&consumer, Some(state), None);
+        self.record.consumers.insert(consumer, FeedSubscription::new(Default::default(), true));
+    }
+
     /// Asks a consumer for a scan. Returns whether the consumer exists.
     ///
     /// # Errors

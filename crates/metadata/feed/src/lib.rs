@@ -17,6 +17,7 @@ mod keeper;
 mod lane;
 mod log;
 mod parking;
+mod pull;
 mod records;
 mod restores;
 mod schedule;
@@ -33,6 +34,7 @@ pub use edit::FeedEdit;
 pub use keeper::{FeedKeeper, FeedOwner};
 pub use log::{Feed, FeedCursor, FeedEntry, KEY_KIND};
 pub use parking::{ParkedEntry, ParkedStatus, ParkedWork, ParkingClass};
+pub use pull::PullProgress;
 pub use records::{
     ConsumerFailure, ConsumerState, FeedGap, FeedRecord, FeedRescan, FeedSubscription,
     RefusedEntries,

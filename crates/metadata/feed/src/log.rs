@@ -118,7 +118,8 @@ impl Feed {
         Ok(entries)
     }
 
-    pub(crate) fn head_key(self) -> Key {
+    /// The key whose record [`FeedCursor::of_head`] reads, for a look-up of many heads.
+    pub fn head_key(self) -> Key {
         self.key(&[HEAD])
     }
 

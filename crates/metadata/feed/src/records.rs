@@ -69,6 +69,9 @@ pub struct ConsumerState {
     pub comparison: Option<ComparisonState>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) parking: Option<ParkingMark>,
+    /// See [`crate::PullProgress::notes`].
+    #[serde(default, skip_serializing_if = "Value::is_null")]
+    pub(crate) notes: Value,
 }
 
 /// Sums up a consumer's parked entries while it has any.
@@ -171,6 +174,7 @@ impl ConsumerState {
             refused: None,
             comparison: None,
             parking: None,
+            notes: Value::Null,
         }
     }
 

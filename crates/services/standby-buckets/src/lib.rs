@@ -1,1 +1,34 @@
 //! Keeps the buckets of a standby site equal to those of its primary.
+//!
+//! The primary sends *state*. An entry of a bucket's feed only names a *slot*, which is a key and the name of a version, and
+//! the sender then sends the version that has the name now, or that none has it. A comparison of both sites opens slots in
+//! the same way: it makes the first copy, closes a gap in the feed, and verifies each bucket once a day. A slot can be sent
+//! any number of times, so nothing but a cursor and a few notes is stored.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `part` | the trait of the pair; `left_behind` names what is never sent |
+//! | `sender` | one step over all buckets; it starts a `round` for each that has work |
+//! | `backlog` | a bucket's open slots, and what is stored of them |
+//! | `comparison`, `delivery`, `transfer` | open slots; send them; send the bytes of large versions |
+//! | `line`, `wire`, `receiver` | make the calls; their messages; answer them |
+//!
+//! Not here: what a call does to the standby's records, and why a late one undoes nothing (`objects/src/site`).
+
+mod backlog;
+mod comparison;
+mod delivery;
+mod fault;
+mod left_behind;
+mod line;
+mod part;
+mod receiver;
+mod round;
+mod sender;
+#[cfg(test)]
+mod tests;
+mod transfer;
+mod tuning;
+mod wire;
+
+pub use part::BucketsPart;

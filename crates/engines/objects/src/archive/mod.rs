@@ -116,7 +116,7 @@ impl Engine {
             };
             let state = state.map_err(Failure::from)?;
             let mut ledger = Ledger::new(self.now());
-            ledger.bucket_unchanged(&found.bucket);
+            ledger.bucket_unchanged(&found.bucket)?;
             ledger.announce_object(place, ChangeKind::RestoreBegun, object);
             if let Some(old) = object.restore.filter(|old| old.due() != state.due()) {
                 ledger.delete(restore::task_key(old.due(), task_id(place, object)));

@@ -60,6 +60,9 @@ impl RestoreWorker {
             }
             _ => return self.discard(entry).await.map(|()| false),
         };
+        if stored.bucket.flags.site.mark.is_fenced() {
+            return Ok(false);
+        }
         match stored.object.restore {
             Some(Restore::Running { days }) => {
                 let has_tiers = engine.topology().layout.has_tiers();

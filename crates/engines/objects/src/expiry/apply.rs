@@ -102,7 +102,7 @@ impl RuleJudge<'_> {
             DueSubject::Version(stored) => stored.as_ref(),
             DueSubject::Upload(id, read) => {
                 let mut ledger = Ledger::new(engine.now());
-                ledger.bucket_unchanged(&bucket);
+                ledger.bucket_unchanged(&bucket)?;
                 let record = upload::key(place.home, place.key, *id);
                 engine.give_up(&mut ledger, place.home, record, *id, read).await?;
                 return self.commit(ledger, "aborted").await;

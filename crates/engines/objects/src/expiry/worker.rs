@@ -96,8 +96,8 @@ impl LifecycleWorker {
         let clock = &engine.inner.runtime.clock;
         // A slice ends with any change of the bucket: the next one reads the rules again.
         let current = engine.read_bucket_even_if_filling(home).await?;
-        if current.flags.is_filling {
-            // The scan stays due until the fork is complete.
+        if current.flags.is_filling || current.flags.site.mark.is_fenced() {
+            // The scan stays due until the fork is complete, or the site takes writes.
             return Ok(false);
         }
         let is_current = current.revision == slice.bucket.revision;

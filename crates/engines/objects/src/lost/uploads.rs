@@ -60,7 +60,7 @@ impl Engine {
             if !self.has_lost_part(home, id).await? {
                 return Ok(Some(false));
             }
-            let mut ledger = Ledger::new(self.now());
+            let mut ledger = Ledger::new(self.now()).past_fence();
             self.give_up(&mut ledger, home, record.clone(), id, &found).await?;
             Ok(self.commit_once(ledger.finish()).await?.is_committed().then_some(true))
         })

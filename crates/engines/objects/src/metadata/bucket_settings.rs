@@ -46,9 +46,19 @@ impl BucketState {
         Ok(Self { home, revision: found.revision, owner, flags })
     }
 
+    /// Refuses at a site that takes no writes. The batch must guard this revision.
+    pub(crate) fn require_writable(&self) -> Result<(), Failure> {
+        require_writable(&self.flags)
+    }
+
     pub(crate) fn is_replicated(&self) -> bool {
         self.flags.settings.contains(BucketSetting::Replication)
     }
+}
+
+/// See [`BucketState::require_writable`].
+pub(crate) fn require_writable(flags: &BucketFlags) -> Result<(), Failure> {
+    if flags.site.mark.is_fenced() { Err(Failure::ReadOnlySite) } else { Ok(()) }
 }
 
 /// The value of a setting's record.
@@ -211,6 +221,17 @@ impl Engine {
     }
 
     pub(crate) fn begin_bucket_change(
+        &self,
+        home: Home,
+        found: Option<Versioned>,
+    ) -> Result<(Bucket, Ledger), Failure> {
+        let (record, ledger) = self.begin_change_past_fence(home, found)?;
+        require_writable(&record.flags)?;
+        Ok((record, ledger))
+    }
+
+    /// As [`Self::begin_bucket_change`], also at a site that takes no writes.
+    pub(crate) fn begin_change_past_fence(
         &self,
         home: Home,
         found: Option<Versioned>,

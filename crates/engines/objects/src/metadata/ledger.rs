@@ -49,6 +49,10 @@ pub(crate) struct Ledger {
     pub(crate) removed_elsewhere_at: Option<UnixMillis>,
     /// Set when the batch removes a version whose bytes cannot be read.
     pub(crate) was_unreadable: bool,
+    /// See [`Self::past_fence`].
+    passes_fence: bool,
+    /// See [`ReplicationFacts::received_in`].
+    pub(crate) received_in: u64,
     /// The entries for the bucket's feed.
     changes: Vec<Bytes>,
 }
@@ -65,6 +69,8 @@ impl Ledger {
             revived_at: None,
             removed_elsewhere_at: None,
             was_unreadable: false,
+            passes_fence: false,
+            received_in: 0,
             changes: Vec::new(),
         }
     }
@@ -72,6 +78,11 @@ impl Ledger {
     /// The same ledger for the changes of another actor than a client.
     pub(crate) fn caused_by(self, cause: ChangeCause) -> Self {
         Self { cause, ..self }
+    }
+
+    /// The same ledger for changes that a site makes in every role: those of its primary, and its own upkeep.
+    pub(crate) fn past_fence(self) -> Self {
+        Self { passes_fence: true, ..self }
     }
 
     /// The position that the next guard will have.
@@ -107,9 +118,14 @@ impl Ledger {
     }
 
     /// The bucket is still the one that was read. Every batch that counts calls this, and does so before it adds a version.
-    pub(crate) fn bucket_unchanged(&mut self, read: &BucketState) {
+    /// This is also the fence of a site that takes no writes.
+    pub(crate) fn bucket_unchanged(&mut self, read: &BucketState) -> Result<(), Failure> {
+        if !self.passes_fence {
+            read.require_writable()?;
+        }
         self.guard(Guard::Revision(bucket::key(read.home), read.revision));
         self.bucket = Some(*read);
+        Ok(())
     }
 
     pub(crate) fn bucket(&self) -> Option<BucketState> {
@@ -175,14 +191,27 @@ impl Ledger {
         bytes: &[u8],
         kind: ChangeKind,
     ) -> Result<(), Failure> {
-        let Displaced { key, moving_body, .. } = displaced;
+        let key = &displaced.key;
         if key.bucket.flags.versioning == Versioning::Off {
             let Version::Object(mut object) = new else {
                 return Err(ReplicaError::NotVersioned.into());
             };
             return self.push(place, displaced, &mut object, bytes, kind);
         }
-        self.key_unchanged(place, key);
+        self.key_unchanged(place, key)?;
+        self.seat(place, displaced, new, bytes, kind)
+    }
+
+    /// As [`Self::import`] in a bucket with versioning, for a caller that has guarded the bucket and the key's head.
+    pub(crate) fn seat(
+        &mut self,
+        place: Place<'_>,
+        displaced: &Displaced,
+        new: Version,
+        bytes: &[u8],
+        kind: ChangeKind,
+    ) -> Result<(), Failure> {
+        let Displaced { key, moving_body, .. } = displaced;
         let (id, name, naming) = (new.id(), new.name(), new.lineage().naming);
         let mut null_version = key.head.as_ref().and_then(|it| it.version.lineage().null_version);
         let mut is_head = true;
@@ -195,7 +224,8 @@ impl Ledger {
             match (is_head, head.version.name(), name) {
                 (true, VersionName::Null, _) => null_version = Some(head_id),
                 (_, _, VersionName::Null) => null_version = Some(id).filter(|_| !is_head),
-                _ => {}
+                // A removed null version may return under its id as its name.
+                _ => null_version = null_version.filter(|null| *null != id),
             }
             // A head that stays is rewritten too: its revision tells others that the key has no new version.
             let lineage = self.lineage(head.version.lineage().naming, !is_head, null_version);
@@ -205,12 +235,17 @@ impl Ledger {
         if key.bucket.flags.epoch > 0 {
             self.guard(Guard::Absent(place.kept_key(id)));
         }
-        let mut new = new.placed(id, self.lineage(naming, is_head, null_version));
-        let ReplicationFacts { cause, written_under, revived_at, .. } = self.new_facts();
+        let mut lineage = self.lineage(naming, is_head, null_version);
+        // A standby keeps the primary's date, from which lifecycle rules count.
+        if let Some(since) = new.lineage().noncurrent_since.filter(|_| !is_head) {
+            lineage.noncurrent_since = Some(since);
+        }
+        let mut new = new.placed(id, lineage);
+        let ReplicationFacts { cause, written_under, revived_at, received_in, .. } = self.new_facts();
         match &mut new {
             Version::Object(object) => {
                 object.replication =
-                    ReplicationFacts { cause, written_under, revived_at, ..object.replication };
+                    ReplicationFacts { cause, written_under, revived_at, received_in, ..object.replication };
                 object.snapshot = self.new_head();
                 self.attach(place, object, bytes);
             }
@@ -254,6 +289,7 @@ impl Ledger {
             cause: if is_noted { self.cause } else { ChangeCause::Client },
             written_under: replicated.map_or(0, |bucket| bucket.revision.0),
             revived_at: self.revived_at,
+            received_in: self.received_in,
             ..ReplicationFacts::default()
         }
     }
@@ -285,7 +321,9 @@ impl Ledger {
         object: Option<&Object>,
         note: Option<ReplicationNote>,
     ) {
-        let Some(bucket) = self.bucket.filter(|bucket| bucket.flags.has_feed) else { return };
+        // The primary has announced what a standby receives.
+        let announces = |it: &BucketState| it.flags.has_feed && !it.flags.site.mark.is_fenced();
+        let Some(bucket) = self.bucket.filter(announces) else { return };
         let origin = changes::origin();
         // Only rules for events use the details, so the feed of a link or a watch stays small.
         let has_rules = bucket.flags.settings.contains(BucketSetting::Notification);
@@ -346,8 +384,8 @@ impl Ledger {
     }
 
     /// The bucket is unchanged, and the key has got no version.
-    pub(crate) fn key_unchanged(&mut self, place: Place<'_>, key: &KeyState) {
-        self.bucket_unchanged(&key.bucket);
+    pub(crate) fn key_unchanged(&mut self, place: Place<'_>, key: &KeyState) -> Result<(), Failure> {
+        self.bucket_unchanged(&key.bucket)?;
         match &key.head {
             Some(head) => {
                 self.guard(Guard::Revision(place.version_key(&head.version, true), head.revision))
@@ -356,6 +394,7 @@ impl Ledger {
                 .into_iter()
                 .for_each(|key| self.guard(Guard::Absent(key))),
         }
+        Ok(())
     }
 
     /// Clears the head's place. Gives the id and lineage of the next head, whose random bits are those of `random`.
@@ -367,7 +406,7 @@ impl Ledger {
         for_marker: bool,
     ) -> Result<(VersionId, Lineage), Failure> {
         let KeyState { bucket, head } = &displaced.key;
-        self.bucket_unchanged(bucket);
+        self.bucket_unchanged(bucket)?;
         let naming = match bucket.flags.versioning {
             Versioning::Off if for_marker => return Err(Failure::Damaged("delete marker")),
             Versioning::Off => VersionNaming::Unversioned,
@@ -617,6 +656,17 @@ impl Ledger {
             .writes
             .retain(|write| !matches!(write, Write::Delete(deleted) if *deleted == key));
         self.put(key, value);
+    }
+
+    /// Adds the batch of another bucket's ledger, which may take over a reference that this one has released.
+    pub(crate) fn absorb(&mut self, other: Batch) {
+        self.batch.guards.extend(other.guards);
+        for write in other.writes {
+            match write {
+                Write::Put(key, value) => self.overwrite(key, value),
+                write => self.batch.writes.push(write),
+            }
+        }
     }
 
     /// Takes a reference away, and files what it was to.

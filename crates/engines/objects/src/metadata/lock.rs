@@ -201,6 +201,23 @@ impl Engine {
         Ok(Some(Retention { mode, until, deadline_ms: new.deadline_ms.max(old.deadline_ms) }))
     }
 
+    /// The lock of a version at a standby site, after the primary has `sent` its own. A compliance retention that holds here
+    /// only grows.
+    pub(crate) async fn follow_lock(
+        &self,
+        old: ObjectLock,
+        sent: ObjectLock,
+    ) -> Result<ObjectLock, Failure> {
+        let terms = |retention: Retention| (retention.mode, retention.until);
+        let unchanged = ObjectLock { retention: old.retention, ..sent };
+        if old.retention.map(terms) == sent.retention.map(terms) {
+            return Ok(unchanged);
+        }
+        let waiver = LockWaiver { now: self.lock_time().await?, bypasses_governance: true };
+        let mut lock = unchanged;
+        Ok(waiver.retain(&mut lock, sent.retention).map_or(unchanged, |()| lock))
+    }
+
     /// Turns object lock on, and replaces the default retention.
     ///
     /// # Errors

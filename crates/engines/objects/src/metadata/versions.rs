@@ -365,7 +365,7 @@ impl Engine {
                 }
             }
             let mut ledger = Ledger::new(self.now());
-            ledger.bucket_unchanged(&found.bucket);
+            ledger.bucket_unchanged(&found.bucket)?;
             ledger.announce_object(place, kind, &found.object);
             ledger.update(place, &found.object, found.revision, found.is_head);
             ledger.use_reserve();

@@ -30,6 +30,7 @@ use types::{BucketId, BucketName, Revision, limits};
 
 use crate::engine::Engine;
 use crate::error::{DeleteBucketError, Failure, SnapshotError};
+use crate::metadata::bucket_settings::require_writable;
 use crate::metadata::commit::{Committer, Verdict};
 use crate::metadata::ledger::Ledger;
 use crate::model::BucketInfo;
@@ -150,6 +151,7 @@ impl Engine {
             self.look([bucket::key(home), objects, markers, bytes]).await?;
         let bucket = bucket.ok_or(Failure::NoSuchBucket)?;
         let flags = Bucket::decode(&bucket.value).ok().map(|record| record.flags);
+        flags.as_ref().map_or(Ok(()), require_writable)?;
         if flags.is_some_and(|flags| flags.newest_snapshot > 0) {
             return Err(SnapshotError::HasSnapshots.into());
         }
@@ -202,10 +204,18 @@ impl Engine {
     ) -> Result<(Vec<BucketInfo>, bool), Failure> {
         let (owner, max) = (proof.into_resource(), max.min(limits::LIST_PAGE_MAX_KEYS));
         let kv = self.inner.kv.as_ref();
-        // A tenant has at most one internal bucket.
+        // Most tenants have at most one internal bucket, so one page is enough.
         let asked = max + usize::from(max > 0);
-        let (mut found, more) = directory::list(kv, owner, prefix, after, asked).await?;
-        found.retain(|(_, entry)| !entry.is_internal);
+        let mut after = after.map(str::to_owned);
+        let mut found = Vec::new();
+        let more = loop {
+            let (page, more) = directory::list(kv, owner, prefix, after.as_deref(), asked).await?;
+            after = page.last().map(|(name, _)| name.to_string());
+            found.extend(page.into_iter().filter(|(_, entry)| !entry.is_internal));
+            if !more || found.len() >= max {
+                break more;
+            }
+        };
         let more = more || found.len() > max;
         found.truncate(max);
         let info = |(name, entry): (_, BucketEntry)| BucketInfo {

@@ -6,11 +6,13 @@ use kv::{Batch, Guard};
 use object_records::bucket::{self, Bucket, BucketFlags, Counting, Versioning};
 use object_records::bucket_tags::BucketTags;
 use object_records::setting::{self, BucketSetting};
+use object_records::site::SiteMark;
 use object_records::{Home, Record as _};
 use tenancy::Authorized;
 use tenancy::action::CreateBucket;
 use tenancy::directory::{self, BucketEntry};
 use tenancy::sharing::{self, BucketAccess};
+use tenancy::site::SiteReading;
 use types::{BucketId, StorageClass};
 
 use crate::engine::Engine;
@@ -115,7 +117,10 @@ impl Engine {
                     false => CreateBucketError::Taken,
                 });
             }
-            let (record, mut batch) = begin(id, record.clone()).await?;
+            let (mut record, mut batch) = begin(id, record.clone()).await?;
+            if !entry.is_internal {
+                record.flags.site.mark = self.mark_of_new_bucket(&mut batch).await?;
+            }
             directory::claim(&mut batch, name, &entry).map_err(Failure::from)?;
             batch.guard(Guard::Absent(bucket::key(home)));
             batch.guards.extend(creator.clone());
@@ -130,5 +135,13 @@ impl Engine {
             Ok(is_committed.then(|| BucketInfo { name: name.clone(), id, owner, created_at }))
         })
         .await
+    }
+
+    /// The mark of a bucket that `batch` gives to clients. The guard keeps the bucket from slipping past a change of role.
+    pub(crate) async fn mark_of_new_bucket(&self, batch: &mut Batch) -> Result<SiteMark, Failure> {
+        let site = SiteReading::read(&*self.inner.kv).await?;
+        site.require_writable().map_err(|_| Failure::ReadOnlySite)?;
+        site.guard(batch)?;
+        Ok(if site.record().is_some() { SiteMark::Leading } else { SiteMark::Alone })
     }
 }

@@ -314,7 +314,7 @@ impl Engine {
             }
             Version::Marker(_) => (LockWaiver::default(), DeleteOutcome::MarkerRemoved),
         };
-        ledger.bucket_unchanged(bucket);
+        ledger.bucket_unchanged(bucket)?;
         let successor =
             if version.is_head { self.read_successor(place, version).await? } else { None };
         let kept = match bucket.flags.newest_snapshot {
@@ -356,7 +356,7 @@ impl Engine {
                 return Ok(None);
             }
             let mut ledger = Ledger::new(self.now());
-            ledger.bucket_unchanged(&bucket);
+            ledger.bucket_unchanged(&bucket)?;
             let mut outcomes = Vec::with_capacity(keys.len());
             let most = if bucket.flags.has_feed { FED_KEYS_PER_BATCH } else { KEYS_PER_BATCH };
             for ((_, key), found) in keys.iter().zip(found).take(most) {

@@ -288,7 +288,7 @@ impl Engine {
             let found = self.find_version(place, Some(name)).await.map_err(GetError::from);
             let Some((state, Some(mut stored))) = unless_gone(found)? else { return Ok(Some(())) };
             let mut ledger = Ledger::new(self.now());
-            ledger.bucket_unchanged(&state.bucket);
+            ledger.bucket_unchanged(&state.bucket)?;
             let facts = match &mut stored.version {
                 Version::Object(object) => &mut object.replication,
                 Version::Marker(marker) => &mut marker.replication,

@@ -214,6 +214,21 @@ impl Engine {
         Ok(Seal { id: key.seal_id, wrapped, encryption })
     }
 
+    /// The seal for a body under `key` with exactly this encryption, whatever the bucket's default is.
+    pub(crate) async fn seal_as(
+        &self,
+        bucket: &BucketRef,
+        encryption: &EncryptionInfo,
+        key: &BodyKey,
+    ) -> Result<Seal, Failure> {
+        let request = match encryption {
+            EncryptionInfo::Managed => EncryptionRequest::Managed,
+            EncryptionInfo::Named(options) => EncryptionRequest::Named(options.clone()),
+            EncryptionInfo::Customer => return Err(SealError::KeyRequired.into()),
+        };
+        self.wrap(bucket, None, &request, key).await
+    }
+
     /// The seal of an object of bucket `from`, for a record in `to` that shares its bytes.
     pub(crate) async fn rewrap(
         &self,

@@ -27,6 +27,7 @@ use types::{BucketId, BucketName, StorageClass};
 
 use crate::engine::Engine;
 use crate::error::{ClassError, Failure};
+use crate::metadata::bucket_settings::require_writable;
 use crate::metadata::commit::Committer;
 use crate::metadata::scan;
 use crate::model::ClassInfo;
@@ -210,6 +211,7 @@ impl Engine {
                 batch.put(class_key.clone(), class.value);
             }
             let record = Bucket::decode(&found.value).map_err(Failure::from)?;
+            require_writable(&record.flags)?;
             let record = Bucket { class: name.clone(), ..record };
             batch.unchanged(key.clone(), Some(found.revision)).put(key.clone(), record.encode());
             if !committer.commit(batch).await?.is_committed() {

@@ -10,7 +10,7 @@ use bucket_rules::{EventTarget, NotificationRules, ReplicationRules};
 use feed::{Feed, FeedCursor, FeedEdit, FeedOwner, FeedRescan, FeedSubscription};
 use kv::Batch;
 use object_records::bucket::{self, Bucket, Versioning};
-use object_records::change::{EVENT_CONSUMERS, REPLICATION_CONSUMERS};
+use object_records::change::{EVENT_CONSUMERS, REPLICATION_CONSUMERS, SITE_CONSUMERS};
 use object_records::replica::ReplicationFacts;
 use object_records::setting::{self, BucketSetting};
 use object_records::{Home, Record as _, Tags};
@@ -103,12 +103,21 @@ impl FeedChange<'_> {
     }
 }
 
-fn feed_of(home: Home) -> Feed {
+pub(crate) fn feed_of(home: Home) -> Feed {
     Feed(home.bucket().get())
 }
 
 fn subscription(rules: &impl serde::Serialize, rescans: bool) -> FeedSubscription {
     FeedSubscription::new(serde_json::to_value(rules).unwrap_or_default(), rescans)
+}
+
+/// The consumers that deliver the events of these rules.
+pub(crate) fn event_consumers(rules: &NotificationRules) -> BTreeMap<String, FeedSubscription> {
+    let consumer = |(target, rules)| match target {
+        EventTarget::Queue(name) => (format!("queue.{name}"), subscription(&rules, false)),
+        EventTarget::Push(name) => (format!("push.{name}"), subscription(&rules, false)),
+    };
+    rules.by_target().into_iter().map(consumer).collect()
 }
 
 impl Engine {
@@ -154,11 +163,7 @@ impl Engine {
         if value.is_none() && !self.read_bucket(home).await?.flags.has_feed {
             return Ok(());
         }
-        let consumer = |(target, rules)| match target {
-            EventTarget::Queue(name) => (format!("queue.{name}"), subscription(&rules, false)),
-            EventTarget::Push(name) => (format!("push.{name}"), subscription(&rules, false)),
-        };
-        let consumers = BTreeMap::from_iter(rules.by_target().into_iter().map(consumer));
+        let consumers = event_consumers(rules);
         let committer = Committer::new(self, bucket::key(home));
         kv::transact(&self.inner.runtime, || async {
             let mut change = self.begin_feed_change(home, "a rule for events").await?;
@@ -314,6 +319,8 @@ impl Engine {
             return Ok(());
         };
         edit.record.is_closed = true;
+        // A standby learns of the deletion from the directory.
+        edit.remove_group(SITE_CONSUMERS);
         Ok(edit.finish(batch)?)
     }
 

@@ -255,7 +255,10 @@ impl Engine {
             }
             self.require_format_2(FEATURE).await?;
             let had_policy = stored.access.as_ref().is_some_and(|it| it.policy.is_some());
+            let state = self.read_bucket_even_if_filling(Home::of(bucket.id)).await?;
+            state.require_writable()?;
             let mut batch = Batch::default();
+            batch.unchanged(bucket::key(state.home), Some(state.revision));
             stored.replace(&mut batch, &bucket.name, &access)?;
             if had_policy && access.policy.is_none() {
                 batch.frees_room();

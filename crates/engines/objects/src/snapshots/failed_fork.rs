@@ -137,7 +137,7 @@ impl Engine {
     /// `false` after a conflict.
     async fn remove_copies(&self, fork: &BucketState, entries: &[Entry]) -> Result<bool, Failure> {
         let mut ledger = Ledger::new(self.now());
-        ledger.bucket_unchanged(fork);
+        ledger.bucket_unchanged(fork)?;
         ledger.use_reserve();
         for entry in entries {
             let version = Version::decode(&entry.value)?;

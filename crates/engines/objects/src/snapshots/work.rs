@@ -202,7 +202,7 @@ impl Engine {
     ) -> Result<bool, Failure> {
         let key = key_of(entry)?;
         let (place, mut ledger) = (Place { home: bucket.home, key: &key }, Ledger::new(self.now()));
-        ledger.bucket_unchanged(bucket);
+        ledger.bucket_unchanged(bucket)?;
         ledger.use_reserve();
         ledger.guard(Guard::Exists(entry.key.clone()));
         ledger.delete(entry.key.clone());

@@ -84,7 +84,7 @@ impl<'a> PartSetDraft<'a> {
 }
 
 /// Writes a part of `set` whose bytes are `bytes`, with its reference or its inline body.
-pub(super) fn put_part(
+pub(crate) fn put_part(
     ledger: &mut Ledger,
     place: Place<'_>,
     set: PartSet,

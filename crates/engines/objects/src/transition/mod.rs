@@ -17,7 +17,7 @@ use placement::DriveTier;
 use runtime::Urgency;
 use types::StorageClass;
 
-pub(crate) use draft::PartSetDraft;
+pub(crate) use draft::{PartSetDraft, put_part};
 
 use crate::engine::Engine;
 use crate::error::Failure;
@@ -112,7 +112,7 @@ impl BodyMove<'_> {
             object.body = body;
             ledger.attach(place, &object, &[]);
         }
-        ledger.bucket_unchanged(&stored.bucket);
+        ledger.bucket_unchanged(&stored.bucket)?;
         finish(&mut object, &mut ledger);
         ledger.reclassify(place.home, &stored.object, &mut object, stored.is_head);
         ledger.update(place, &object, stored.revision, stored.is_head);
@@ -163,14 +163,14 @@ impl BodyMove<'_> {
     }
 
     /// A batch that commits only while the version and its bucket are as they were read.
-    fn guarded_ledger(&self) -> Ledger {
+    fn guarded_ledger(&self) -> Result<Ledger, Failure> {
         let Self { engine, place, stored, .. } = *self;
         let mut ledger = Ledger::new(engine.now());
-        ledger.bucket_unchanged(&stored.bucket);
+        ledger.bucket_unchanged(&stored.bucket)?;
         ledger.guard_unchanged(
             place.object_key(&stored.object, stored.is_head),
             Some(stored.revision),
         );
-        ledger
+        Ok(ledger)
     }
 }

@@ -80,7 +80,7 @@ impl BodyMove<'_> {
         let Some(old) = &part.blob else { return Ok(true) };
         let (home, target) = (Home::of(set.home), Target::PartSet(set.upload));
         let mut bytes = self.copy_blob(home, old, home).await?;
-        let mut ledger = self.guarded_ledger();
+        let mut ledger = self.guarded_ledger()?;
         let owners = reference::range(home, target);
         let own = reference::key(home, target, Owner::Version(self.stored.object.version));
         for others in [owners.beyond(&own, Direction::Forward), owners.ending_before(own)]
@@ -108,7 +108,7 @@ impl BodyMove<'_> {
                 Some(blob) => self.copy_blob(Home::of(set.home), blob, self.place.home).await?,
                 None => self.read_inline(set, number, &part).await?,
             };
-            if !draft.add(self.guarded_ledger(), number, part, &mut bytes).await? {
+            if !draft.add(self.guarded_ledger()?, number, part, &mut bytes).await? {
                 return Ok(None);
             }
         }

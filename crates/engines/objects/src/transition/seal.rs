@@ -41,6 +41,7 @@ impl Engine {
     ) -> Result<Option<u64>, Failure> {
         let found = self.read_with_body(place, self.read_bucket(place.home).await?, id).await?;
         let Some(stored) = found.filter(|it| it.object.seal.is_none()) else { return Ok(None) };
+        stored.bucket.require_writable()?;
         let change =
             BodyMove { engine: self, place, stored: &stored, to: BodyDestination::Unchanged };
         match change.seal().await {
@@ -124,7 +125,7 @@ impl BodyMove<'_> {
             let mut bytes = self.seal_piece(piece, &key).await?;
             offset += part.len;
             let part = Part { seal_id: Some(key.seal_id), ..part };
-            if !draft.add(self.guarded_ledger(), number, part, &mut bytes).await? {
+            if !draft.add(self.guarded_ledger()?, number, part, &mut bytes).await? {
                 return Ok(None);
             }
         }

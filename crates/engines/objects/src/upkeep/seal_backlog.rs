@@ -1,7 +1,8 @@
 //! The worker `seal`: once an operator starts it, it scans all versions and seals those that were stored in plain bytes.
 //!
 //! A version may move behind the scan's position, as when it becomes current again. So passes repeat until one finds nothing to
-//! do. It rests while default encryption is off. Not here: sealing one version (`transition/seal.rs`).
+//! do. It rests while default encryption is off, and at a site that takes no writes.
+//! Not here: sealing one version (`transition/seal.rs`).
 
 use std::ops::ControlFlow;
 use std::time::Duration;
@@ -126,7 +127,8 @@ impl BacklogSealer {
             self.gauge.round = None;
             return Ok(Progress::Idle(POLL));
         };
-        if self.engine.is_encryption_off().await? {
+        let is_read_only = tenancy::site::refusal(&*self.engine.inner.kv).await?.is_some();
+        if is_read_only || self.engine.is_encryption_off().await? {
             self.gauge.round = None;
             return Ok(Progress::Idle(POLL));
         }
@@ -178,7 +180,7 @@ impl BacklogSealer {
             }
             Ok(None) | Err(Failure::Contended) => scan.needs_pass = true,
             Err(Failure::NoSuchBucket) => {}
-            Err(failure @ (Failure::Read(_) | Failure::Store(_) | Failure::Damaged(_))) => {
+            Err(failure @ (Failure::Read(_) | Failure::Store(_) | Failure::Damaged(_) | Failure::ReadOnlySite)) => {
                 let (bucket, key) = (place.home.bucket(), place.key);
                 tracing::warn!(%bucket, key, version = %id, %failure, "a version stays unsealed");
                 scan.failed += 1;

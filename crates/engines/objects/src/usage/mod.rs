@@ -1,6 +1,6 @@
 //! Reads what buckets store from their counters. [`recount`] completes the counters of older buckets, and [`quota`] limits them.
 
-mod quota;
+pub(crate) mod quota;
 mod recount;
 
 use std::collections::BTreeMap;
@@ -9,6 +9,7 @@ use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use kv::{Cursor, Key, Reader, Versioned};
 use object_records::bucket::{self, Bucket, Counting};
 use object_records::counter::{self, Counter};
+use object_records::site::SiteMark;
 use object_records::usage::{self, StoredAs, UsageCounter};
 use object_records::{Home, Record as _};
 use tenancy::directory::{self, BucketEntry};
@@ -186,6 +187,10 @@ async fn read_usage(
     let [Some(record), counters @ ..] = found else { return Ok(None) };
     // A damaged record must not hide the other buckets. Its bucket shows as not counted, and the recount reports it.
     let flags = Bucket::decode(&record.value).map(|record| record.flags).unwrap_or_default();
+    // The tenant has deleted what a site keeps hidden, so no quota or bill may count it.
+    if entry.is_internal && matches!(flags.site.mark, SiteMark::Aside | SiteMark::Discarded) {
+        return Ok(None);
+    }
     let [objects, bytes, noncurrent, noncurrent_bytes, markers, uploads, classed, kept, kept_bytes] =
         counters.each_ref().map(|found| value_of(found.as_ref()).max(0) as u64);
     let mut classes = BTreeMap::<StorageClass, ClassUsage>::new();

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use kv::{Cursor, Reader};
-use object_records::bucket::{self, Counting};
+use object_records::bucket::{self, Bucket, Counting};
 use object_records::usage::UsageCounter;
 use object_records::{Home, Place, Record as _, upload};
 use tenancy::directory::{self, BucketEntry};
@@ -19,6 +19,7 @@ use super::{ListedBucket, read_usages, value_of};
 use crate::engine::Engine;
 use crate::error::Failure;
 use crate::metadata::bucket_settings::BucketState;
+use crate::metadata::ledger::Ledger;
 
 impl Engine {
     /// Sets the limit of tenants that each growing write consults. Only the first call has an effect.
@@ -76,28 +77,8 @@ impl Engine {
         let home = Home::of(listed.1.id);
         let (mut record, mut ledger) =
             self.begin_bucket_change(home, reader.get(&bucket::key(home)).await?)?;
-        let usage = read_usages(reader, std::slice::from_ref(listed))
-            .await?
-            .pop()
-            .ok_or(Failure::NoSuchBucket)?;
         let quota = change(record.flags.quota);
-        let has_limit = quota != Quota::default();
-        for (total, truth) in [
-            (UsageCounter::TotalBytes, usage.bytes()),
-            (UsageCounter::TotalObjects, usage.objects()),
-        ] {
-            if has_limit {
-                let stored = value_of(reader.get(&total.key(home)).await?.as_ref());
-                ledger.counts.add(home, total, (truth as i64).saturating_sub(stored));
-            } else {
-                ledger.delete(total.key(home));
-            }
-        }
-        let is_last = record.flags.has_totals || !has_limit;
-        record.flags.has_totals = has_limit;
-        if is_last {
-            record.flags.quota = quota;
-        }
+        let is_last = plan_quota(reader, listed, quota, &mut record, &mut ledger).await?;
         ledger.put(bucket::key(home), record.encode());
         let mut batch = ledger.finish();
         // The guard of the bucket's record fails if another bucket has taken the name.
@@ -162,4 +143,38 @@ impl Engine {
         let [bytes, objects] = totals.map(|found| value_of(found.as_ref()).max(0) as u64);
         Ok((BucketState::from_look_up(home, bucket)?.flags.quota, Growth { bytes, objects }))
     }
+}
+
+/// Adds one of the two commits of a new `quota` to `ledger`, and changes `record`, which `reader` has read. Returns whether
+/// it is the last. The caller stores the record and the directory's entry.
+pub(crate) async fn plan_quota(
+    reader: &dyn Reader,
+    listed: &ListedBucket,
+    quota: Quota,
+    record: &mut Bucket,
+    ledger: &mut Ledger,
+) -> Result<bool, Failure> {
+    let home = Home::of(listed.1.id);
+        let usage = read_usages(reader, std::slice::from_ref(listed))
+            .await?
+            .pop()
+            .ok_or(Failure::NoSuchBucket)?;
+        let has_limit = quota != Quota::default();
+        for (total, truth) in [
+            (UsageCounter::TotalBytes, usage.bytes()),
+            (UsageCounter::TotalObjects, usage.objects()),
+        ] {
+            if has_limit {
+                let stored = value_of(reader.get(&total.key(home)).await?.as_ref());
+                ledger.counts.add(home, total, (truth as i64).saturating_sub(stored));
+            } else {
+                ledger.delete(total.key(home));
+            }
+        }
+        let is_last = record.flags.has_totals || !has_limit;
+        record.flags.has_totals = has_limit;
+        if is_last {
+            record.flags.quota = quota;
+        }
+    Ok(is_last)
 }

@@ -78,9 +78,14 @@ impl Engine {
     }
 
     pub(super) async fn raise_counting(&self, home: Home, to: Counting) -> Result<(), Failure> {
-        self.update_bucket(home, |flags| {
-            flags.counting = flags.counting.max(to);
-            Ok(())
+        kv::transact(&self.inner.runtime, || async {
+            let [found] = self.look([bucket::key(home)]).await?;
+            let (mut record, mut ledger) = self.begin_change_past_fence(home, found)?;
+            record.flags.counting = record.flags.counting.max(to);
+            ledger.put(bucket::key(home), record.encode());
+            let mut batch = ledger.finish();
+            batch.frees_room();
+            Ok(self.commit_once(batch).await?.is_committed().then_some(()))
         })
         .await
     }
@@ -103,8 +108,8 @@ impl Engine {
         }
         let (bucket, mut commits) = (self.read_bucket(home).await?, Vec::new());
         for some in uncounted.chunks(OBJECTS_PER_BATCH) {
-            let mut ledger = Ledger::new(self.now());
-            ledger.bucket_unchanged(&bucket);
+            let mut ledger = Ledger::new(self.now()).past_fence();
+            ledger.bucket_unchanged(&bucket)?;
             for (entry, old) in some {
                 let (mut new, is_head) =
                     (old.clone(), object::parse_key(entry.key.as_bytes()).is_some());
@@ -134,8 +139,8 @@ impl Engine {
                 return Ok(Some(()));
             };
             let (upload, mut ledger) =
-                (Upload { is_counted: true, ..upload }, Ledger::new(self.now()));
-            ledger.bucket_unchanged(&BucketState::from_look_up(home, bucket)?);
+                (Upload { is_counted: true, ..upload }, Ledger::new(self.now()).past_fence());
+            ledger.bucket_unchanged(&BucketState::from_look_up(home, bucket)?)?;
             ledger.guard_unchanged(key.clone(), Some(found.revision));
             ledger.put(key.clone(), upload.encode());
             let parts = self.guard_parts(&mut ledger, home, id).await?;

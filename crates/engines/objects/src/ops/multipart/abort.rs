@@ -125,7 +125,7 @@ impl Engine {
         if let Some(upload) = Upload::decode(&read.value).ok().filter(|it| it.is_counted)
             && let [bucket @ Some(_)] = self.look([bucket::key(home)]).await?
         {
-            ledger.bucket_unchanged(&BucketState::from_look_up(home, bucket)?);
+            ledger.bucket_unchanged(&BucketState::from_look_up(home, bucket)?)?;
             let parts = self.guard_parts(ledger, home, id).await?;
             ledger.counts.upload(home, &upload, parts, -1);
         }

@@ -92,7 +92,7 @@ impl Engine {
             let is_counted = found.flags.counting != Counting::Off;
             let record = Upload { seal, is_counted, ..record.clone() };
             let mut ledger = Ledger::new(initiated);
-            ledger.bucket_unchanged(&found);
+            ledger.bucket_unchanged(&found)?;
             ledger.guard(Guard::Absent(place.record_key()));
             ledger.put(place.record_key(), record.encode());
             ledger.touch_bytes(place.home);

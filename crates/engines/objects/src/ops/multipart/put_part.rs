@@ -131,7 +131,7 @@ impl Engine {
             record.last_modified = self.now();
             let mut ledger = Ledger::new(record.last_modified);
             ledger.guard(Guard::Revision(place.record_key(), revision));
-            ledger.bucket_unchanged(&bucket);
+            ledger.bucket_unchanged(&bucket)?;
             ledger.guard(match &old {
                 Some(old) => Guard::Revision(key.clone(), old.revision),
                 None => Guard::Absent(key.clone()),

@@ -125,7 +125,7 @@ impl Engine {
         let mut ledger = Ledger::new(self.now()).caused_by(source.cause());
         ledger.removed_elsewhere_at = source.removed_at;
         state.guard(&mut ledger);
-        ledger.key_unchanged(place, &state.key);
+        ledger.key_unchanged(place, &state.key)?;
         ledger.bury(place, source.name, state.id, source.stamp());
         Ok(Some((ledger, DeleteOutcome::Absent)))
     }

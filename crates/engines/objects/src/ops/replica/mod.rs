@@ -156,7 +156,7 @@ impl Engine {
         kinds.extend((new.lock.retention != old.lock.retention).then_some(ChangeKind::Retained));
         if new != *old {
             let mut ledger = Ledger::new(self.now()).caused_by(ChangeCause::Replica);
-            ledger.bucket_unchanged(bucket);
+            ledger.bucket_unchanged(bucket)?;
             ledger.update(place, &new, stored.revision, stored.is_head);
             ledger.use_reserve();
             kinds.into_iter().for_each(|kind| ledger.announce_object(place, kind, &new));

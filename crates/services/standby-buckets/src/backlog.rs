@@ -1,0 +1,337 @@
+//! The slots of one bucket that the standby may lack. It is pure.
+//!
+//! What is stored with the feed's cursor is a statement that stays true whichever process has made it: the standby has each
+//! change up to the cursor, except those of the failed slots in the [`Notes`], and those that their comparison has yet to reach.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use feed::FeedCursor;
+use objects::{Evidence, RowPosition, VersionName};
+use serde::{Deserialize, Serialize};
+use tenancy::site::SiteRecord;
+use types::{BucketId, Revision, UnixMillis, UploadId, VersionId};
+
+use crate::fault::Fault;
+use crate::tuning::Tuning;
+
+/// A slot is reported when it has failed this often in a row.
+const ATTEMPTS_UNREPORTED: u32 = 3;
+
+/// The stored state of a bucket's sender, as JSON.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Notes {
+    /// The notes hold only for this pair and copy.
+    pub(crate) pair: String,
+    pub(crate) copy: u64,
+    /// The standby's own id of the bucket, if a call has created it.
+    pub(crate) created_as: Option<BucketId>,
+    /// The standby has the settings of this revision.
+    pub(crate) described: Revision,
+    /// The end of the last comparison; `None` until the sites were equal once in this copy.
+    pub(crate) compared_at_ms: Option<UnixMillis>,
+    pub(crate) comparison: Option<Comparison>,
+    pub(crate) failed: Vec<FailedSlot>,
+    /// The failed slots that are only counted, and the cause of the last.
+    pub(crate) unlisted: u64,
+    pub(crate) unlisted_cause: String,
+}
+
+/// A comparison under way.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Comparison {
+    /// Set if the standby is thought to be complete meanwhile.
+    pub(crate) is_routine: bool,
+    /// The key and the id at which it continues; `None` once it has read all pages.
+    pub(crate) from: Option<(String, VersionId)>,
+    /// The versions that it has passed, and those that the bucket had at its start.
+    pub(crate) done: u64,
+    pub(crate) total: u64,
+    /// The failed slots that were only counted since its start.
+    pub(crate) unlisted: u64,
+    pub(crate) has_customer_keys: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct FailedSlot {
+    key: String,
+    name: String,
+    evidence: Evidence,
+    cause: String,
+}
+
+/// A key, and the name of a version without its spelling.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct SlotId {
+    pub(crate) key: String,
+    number: u128,
+}
+
+/// The way of a slot's bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Carriage {
+    /// The standby may have them.
+    Unasked,
+    /// The next call carries them if it can.
+    InCall,
+    /// They wait for a transfer.
+    Queued,
+    /// A transfer is sending them.
+    Running,
+    /// This stage has them.
+    Staged(UploadId),
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct OpenSlot {
+    pub(crate) name: VersionName,
+    pub(crate) evidence: Evidence,
+    pub(crate) carriage: Carriage,
+    /// The position before its first entry; `None` if no entry has named it.
+    pub(crate) since: Option<FeedCursor>,
+    /// The count of its last entry. A slot of a routine comparison waits until the feed is read this far.
+    pub(crate) latest: u64,
+    /// Set if a comparison has opened it.
+    pub(crate) is_compared: bool,
+    /// The time at which it was first found empty, on the monotonic clock.
+    pub(crate) empty_since: Option<Duration>,
+    pub(crate) due_at: Duration,
+    fault: Option<Fault>,
+    failures: u32,
+}
+
+pub(crate) struct Backlog {
+    /// Without the failed slots, which are among the open ones.
+    pub(crate) notes: Notes,
+    /// The position behind the last entry that was read.
+    pub(crate) read: FeedCursor,
+    pub(crate) open: BTreeMap<SlotId, OpenSlot>,
+}
+
+/// The failed slots of a bucket, for operators.
+pub(crate) struct FailureSummary {
+    pub(crate) count: u64,
+    /// One of them, unless all are only counted.
+    pub(crate) key: Option<String>,
+    pub(crate) cause: String,
+}
+
+impl Notes {
+    /// For a bucket that was never compared in the copy of `site`.
+    pub(crate) fn new(site: &SiteRecord) -> Self {
+        Self { pair: site.pair.clone(), copy: site.copy, ..Self::default() }
+    }
+}
+
+impl Comparison {
+    pub(crate) fn new(is_routine: bool, total: u64) -> Self {
+        let mut comparison = Self { is_routine, total, ..Self::default() };
+        comparison.continue_at(Some(RowPosition::before(String::new())));
+        comparison
+    }
+
+    pub(crate) fn position(&self) -> Option<RowPosition> {
+        self.from.clone().map(|(key, id)| RowPosition { key, id: Reverse(id) })
+    }
+
+    pub(crate) fn continue_at(&mut self, position: Option<RowPosition>) {
+        self.from = position.map(|position| (position.key, position.id.0));
+    }
+}
+
+impl SlotId {
+    fn new(key: String, name: VersionName) -> Self {
+        Self { key, number: name.number() }
+    }
+}
+
+impl OpenSlot {
+    fn new(name: VersionName, evidence: Evidence) -> Self {
+        Self {
+            name,
+            evidence,
+            carriage: Carriage::Unasked,
+            since: None,
+            latest: 0,
+            is_compared: false,
+            empty_since: None,
+            due_at: Duration::ZERO,
+            fault: None,
+            failures: 0,
+        }
+    }
+
+    fn reported_fault(&self) -> Option<&Fault> {
+        self.fault.as_ref().filter(|_| self.failures >= ATTEMPTS_UNREPORTED)
+    }
+
+    /// Whether it holds back the cursor and the comparison. One that does not is stored, and reported as missing.
+    pub(crate) fn holds_back(&self) -> bool {
+        !self.reported_fault().is_some_and(|fault| fault.is_lasting)
+    }
+
+    /// Forgets the failures before a transfer that has worked, unless the cursor may have passed the slot.
+    pub(crate) fn note_progress(&mut self) {
+        if self.holds_back() {
+            self.fault = None;
+            self.failures = 0;
+        }
+    }
+
+    pub(crate) fn fail(&mut self, fault: Fault, now: Duration, tuning: &Tuning) {
+        self.failures = self.failures.saturating_add(1);
+        // A slot that the cursor has passed must stay in the notes.
+        let is_lasting = fault.is_lasting || !self.holds_back();
+        self.due_at = now + tuning.pause_after(self.failures, fault.is_lasting);
+        self.fault = Some(Fault { is_lasting, ..fault });
+    }
+}
+
+impl Backlog {
+    pub(crate) fn new(mut notes: Notes, read: FeedCursor) -> Self {
+        let mut open = BTreeMap::new();
+        for failed in std::mem::take(&mut notes.failed) {
+            let Some(name) = VersionName::parse(&failed.name) else { continue };
+            let fault = Some(Fault { cause: failed.cause, is_lasting: true });
+            let slot = OpenSlot { fault, failures: ATTEMPTS_UNREPORTED, ..OpenSlot::new(name, failed.evidence) };
+            open.insert(SlotId::new(failed.key, name), slot);
+        }
+        Self { notes, read, open }
+    }
+
+    /// Forgets all slots and skips the feed up to `head`, because a comparison of `total` versions takes their place.
+    pub(crate) fn begin_copy(&mut self, head: FeedCursor, total: u64) {
+        // What the standby has in a slot that never arrived there is still unknown to the primary.
+        if self.notes.unlisted > 0 || self.open.values().any(|slot| slot.evidence != Evidence::Witnessed) {
+            self.notes.compared_at_ms = None;
+        }
+        self.open.clear();
+        self.read = head;
+        self.notes.unlisted = 0;
+        self.notes.comparison = Some(Comparison::new(false, total));
+    }
+
+    /// Whether the standby is incomplete until a comparison has ended.
+    pub(crate) fn is_copying(&self) -> bool {
+        self.notes.comparison.as_ref().is_some_and(|comparison| !comparison.is_routine)
+    }
+
+    fn evidence(&self) -> Evidence {
+        let was_equal = self.notes.compared_at_ms.is_some() && self.notes.unlisted == 0;
+        if was_equal { Evidence::Witnessed } else { Evidence::Suspect }
+    }
+
+    /// Takes the next entry of the feed, which lies before `cursor`.
+    pub(crate) fn take_entry(&mut self, cursor: FeedCursor, key: String, name: VersionName, is_new: bool) {
+        let evidence = self.evidence();
+        let slot = self.open.entry(SlotId::new(key, name)).or_insert_with(|| OpenSlot::new(name, evidence));
+        if slot.evidence == Evidence::Unexplained {
+            slot.evidence = evidence;
+        }
+        slot.since.get_or_insert(self.read);
+        slot.latest = cursor.count();
+        slot.due_at = Duration::ZERO;
+        slot.carriage = match slot.carriage {
+            Carriage::Unasked | Carriage::InCall | Carriage::Queued if is_new => Carriage::InCall,
+            // The version may be gone, and its removal must not wait for a transfer's turn.
+            Carriage::Queued => Carriage::Unasked,
+            carriage => carriage,
+        };
+        self.read = cursor;
+    }
+
+    /// Takes a slot in which the sites differed before the feed had reached `head`.
+    pub(crate) fn take_difference(&mut self, key: String, name: VersionName, is_lacking: bool, head: FeedCursor) {
+        let mut slot = OpenSlot { is_compared: true, ..OpenSlot::new(name, self.evidence()) };
+        if is_lacking {
+            slot.carriage = Carriage::InCall;
+        }
+        if !self.is_copying() && slot.evidence == Evidence::Witnessed {
+            // An entry that was not read yet may still explain it.
+            slot.evidence = Evidence::Unexplained;
+            slot.latest = head.count();
+        }
+        self.open.entry(SlotId::new(key, name)).or_insert(slot);
+    }
+
+    pub(crate) fn is_due(&self, slot: &OpenSlot, now: Duration) -> bool {
+        let is_carried = matches!(slot.carriage, Carriage::Queued | Carriage::Running);
+        !is_carried && slot.due_at <= now && slot.latest <= self.read.count()
+    }
+
+    /// The slots that entries have opened, and that hold back the cursor.
+    pub(crate) fn fed(&self) -> impl Iterator<Item = &OpenSlot> {
+        self.open.values().filter(|slot| slot.since.is_some() && slot.holds_back())
+    }
+
+    /// The slots that hold back the comparison, in the order of their keys.
+    pub(crate) fn compared(&self) -> impl Iterator<Item = &SlotId> {
+        self.open.iter().filter(|(_, slot)| slot.is_compared && slot.holds_back()).map(|(id, _)| id)
+    }
+
+    /// Each change up to here is delivered, reported as missing, or left to the comparison.
+    pub(crate) fn done(&self) -> FeedCursor {
+        self.fed().filter_map(|slot| slot.since).min_by_key(|since| since.count()).unwrap_or(self.read)
+    }
+
+    /// Only counts the lasting failures beyond `most`, so that they cannot fill the window or the notes.
+    pub(crate) fn forget_surplus(&mut self, most: usize) {
+        let is_lasting = |slot: &OpenSlot| slot.fault.as_ref().is_some_and(|fault| fault.is_lasting);
+        let mut room = most;
+        let notes = &mut self.notes;
+        self.open.retain(|_, slot| {
+            if !is_lasting(slot) {
+                return true;
+            }
+            if let Some(left) = room.checked_sub(1) {
+                room = left;
+                return true;
+            }
+            notes.unlisted_cause = slot.fault.take().map(|fault| fault.cause).unwrap_or_default();
+            match &mut notes.comparison {
+                // It finds again those that were counted before.
+                Some(comparison) => {
+                    comparison.unlisted += 1;
+                    notes.unlisted = notes.unlisted.max(comparison.unlisted);
+                }
+                None => notes.unlisted += 1,
+            }
+            false
+        });
+    }
+
+    /// Ends a comparison that has read all pages and has no slot left, and returns it.
+    pub(crate) fn end_comparison(&mut self, now: UnixMillis) -> Option<Comparison> {
+        let has_slots = self.compared().next().is_some();
+        let ended = self.notes.comparison.take_if(|it| it.from.is_none() && !has_slots)?;
+        self.notes.compared_at_ms = Some(now);
+        self.notes.unlisted = ended.unlisted;
+        Some(ended)
+    }
+
+    pub(crate) fn failures(&self) -> Option<FailureSummary> {
+        let mut failed = self.open.iter().filter_map(|(id, slot)| Some((id, slot.reported_fault()?)));
+        let first = failed.next();
+        let count = self.notes.unlisted + u64::from(first.is_some()) + failed.count() as u64;
+        let cause = first.map_or(&self.notes.unlisted_cause, |(_, fault)| &fault.cause).clone();
+        (count > 0).then(|| FailureSummary { count, key: first.map(|(id, _)| id.key.clone()), cause })
+    }
+
+    /// The notes that go with the cursor [`Self::done`].
+    pub(crate) fn stored_notes(&self) -> Notes {
+        let mut notes = self.notes.clone();
+        if let Some((comparison, first)) = notes.comparison.as_mut().zip(self.compared().next()) {
+            comparison.continue_at(Some(RowPosition::before(first.key.clone())));
+        }
+        for (id, slot) in self.open.iter().filter(|(_, slot)| !slot.holds_back()) {
+            notes.failed.push(FailedSlot {
+                key: id.key.clone(),
+                name: slot.name.to_string(),
+                evidence: slot.evidence,
+                cause: slot.fault.as_ref().map(|fault| fault.cause.clone()).unwrap_or_default(),
+            });
+        }
+        notes
+    }
+}

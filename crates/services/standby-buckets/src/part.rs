@@ -1,0 +1,172 @@
+//! The buckets' part in a pair of sites.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kv::Kv;
+use object_records::site::{KeepingCause, KeptBucket, SiteMark};
+use objects::{Engine, SiteError};
+use runtime::Runtime;
+use standby::{Kept, KeptCause, PartError, PartMode, SendProgress, Shortfall, SiteLink, SitePart};
+use tenancy::site::SiteRecord;
+use tokio::sync::Mutex;
+use types::{BucketName, ErrorKind};
+
+use crate::backlog::Notes;
+use crate::fault::part_error;
+use crate::left_behind::left_behind;
+use crate::line::{Handles, Line};
+use crate::receiver::Receiver;
+use crate::sender::Sender;
+use crate::tuning::Tuning;
+use crate::wire;
+
+/// The work of one call of [`SitePart::expire_kept`].
+const EXPIRY_TIME: Duration = Duration::from_secs(1);
+/// The pause between two searches for abandoned transfers.
+const SWEEP_PAUSE: Duration = Duration::from_secs(3600);
+/// The buckets that [`SitePart::contents`] names.
+const CONTENTS_MAX: usize = 5;
+
+/// Sends a primary's buckets with their settings and versions, and receives them at a standby.
+pub struct BucketsPart {
+    handles: Arc<Handles>,
+    receiver: Receiver,
+    sender: Mutex<Option<Sender>>,
+    /// The next search for abandoned transfers, on the monotonic clock.
+    sweeps_at: Mutex<Duration>,
+}
+
+impl BucketsPart {
+    /// For the buckets of `engine`, whose records are in `kv`.
+    pub fn new(engine: Engine, kv: Arc<dyn Kv>, runtime: Runtime) -> Self {
+        Self::tuned(engine, kv, runtime, Tuning::STANDARD)
+    }
+
+    pub(crate) fn tuned(engine: Engine, kv: Arc<dyn Kv>, runtime: Runtime, tuning: Tuning) -> Self {
+        Self {
+            receiver: Receiver::new(engine.clone()),
+            handles: Arc::new(Handles::new(engine, kv, runtime, tuning)),
+            sender: Mutex::default(),
+            sweeps_at: Mutex::default(),
+        }
+    }
+
+    async fn find_kept(&self, kept: &Kept) -> Result<KeptBucket, PartError> {
+        let all = self.handles.engine.kept_buckets().await?;
+        all.into_iter().find(|it| id_of(it) == kept.id).ok_or_else(|| part_error(SiteError::NotKept))
+    }
+}
+
+fn id_of(kept: &KeptBucket) -> String {
+    format!("bucket-{}", kept.bucket)
+}
+
+fn shown(kept: &KeptBucket) -> Kept {
+    let cause = match kept.cause {
+        KeepingCause::Deleted | KeepingCause::Removed => KeptCause::Deleted,
+        KeepingCause::Unsent => KeptCause::Unsent,
+    };
+    Kept {
+        id: id_of(kept),
+        kind: "bucket".to_owned(),
+        name: kept.name.to_string(),
+        account: kept.account,
+        cause,
+        kept_at: kept.kept_at_ms,
+        expires_at: kept.discard.as_ref().and_then(|it| it.again_at_ms).or(kept.expires_at_ms),
+    }
+}
+
+#[async_trait::async_trait]
+impl SitePart for BucketsPart {
+    fn name(&self) -> &'static str {
+        wire::PART
+    }
+
+    async fn set_mode(&self, mode: PartMode, site: &SiteRecord) -> Result<(), PartError> {
+        let Handles { engine, runtime, .. } = &*self.handles;
+        let mark = match mode {
+            PartMode::Alone => SiteMark::Alone,
+            PartMode::Leading => SiteMark::Leading,
+            PartMode::Frozen => SiteMark::Frozen,
+            PartMode::Following => SiteMark::Following,
+        };
+        // After a switchover both sites are equal. After a promotion the copy rises, which voids these notes.
+        let in_step = Notes { compared_at_ms: Some(runtime.clock.now()), ..Notes::new(site) };
+        let in_step = serde_json::to_value(in_step).map_err(|it| PartError::new(ErrorKind::Internal, it))?;
+        engine.mark_buckets(mark, site, &in_step).await.map_err(part_error)?;
+        if matches!(mode, PartMode::Alone | PartMode::Following)
+            && let Ok(mut sender) = self.sender.try_lock()
+        {
+            *sender = None;
+        }
+        match mode {
+            // No later call of `expire_kept` is certain.
+            PartMode::Alone => engine.sweep_stages().await.map_err(part_error)?,
+            PartMode::Leading => *self.sweeps_at.lock().await = Duration::ZERO,
+            PartMode::Frozen | PartMode::Following => {}
+        }
+        Ok(())
+    }
+
+    async fn send(&self, link: &SiteLink, site: &SiteRecord) -> Result<SendProgress, PartError> {
+        let mut sender = self.sender.lock().await;
+        sender.take_if(|sender| !sender.serves(site));
+        let line = Line { handles: self.handles.clone(), link: link.clone(), site: Arc::new(site.clone()) };
+        sender.get_or_insert_with(|| Sender::new(site.clone())).step(&line).await
+    }
+
+    async fn receive(&self, site: &SiteRecord, call: &str, body: Bytes) -> Result<Bytes, PartError> {
+        self.receiver.receive(site, call, body).await
+    }
+
+    async fn left_behind(&self) -> Result<Vec<Shortfall>, PartError> {
+        left_behind(&self.handles.engine, &*self.handles.kv).await.map_err(part_error)
+    }
+
+    async fn contents(&self) -> Result<Vec<String>, PartError> {
+        let survey = self.handles.engine.survey_buckets().await.map_err(part_error)?;
+        let names = survey.buckets.iter().map(|bucket| &bucket.name).chain(&survey.damaged);
+        Ok(names.take(CONTENTS_MAX).map(|name| format!("bucket {name}")).collect())
+    }
+
+    async fn kept(&self) -> Result<Vec<Kept>, PartError> {
+        let all = self.handles.engine.kept_buckets().await?;
+        let is_paired = tenancy::site::read(&*self.handles.kv).await?.is_some();
+        // Collected removals come back with their deleted bucket, or expire. Without a pair nothing expires, so an operator
+        // must see those that no deleted bucket takes along.
+        let is_listed = |kept: &&KeptBucket| {
+            let takes_it = |it: &KeptBucket| it.source == kept.source && it.cause == KeepingCause::Deleted;
+            kept.cause != KeepingCause::Removed || kept.shown_as.is_some() || !(is_paired || all.iter().any(takes_it))
+        };
+        Ok(all.iter().filter(is_listed).map(shown).collect())
+    }
+
+    async fn expire_kept(&self, _site: &SiteRecord) -> Result<(), PartError> {
+        let engine = &self.handles.engine;
+        let now = self.handles.now();
+        let is_due = {
+            let mut sweeps_at = self.sweeps_at.lock().await;
+            let is_due = *sweeps_at <= now;
+            if is_due {
+                *sweeps_at = now + SWEEP_PAUSE;
+            }
+            is_due
+        };
+        if is_due {
+            engine.sweep_stages().await.map_err(part_error)?;
+        }
+        engine.expire_kept_buckets(EXPIRY_TIME).await.map_err(part_error)
+    }
+
+    async fn recover(&self, kept: &Kept, name: &str) -> Result<(), PartError> {
+        let name = BucketName::new(name).map_err(|error| PartError::new(ErrorKind::Invalid, error))?;
+        self.handles.engine.recover_bucket(&self.find_kept(kept).await?, &name).await.map_err(part_error)
+    }
+
+    async fn discard(&self, kept: &Kept) -> Result<(), PartError> {
+        self.handles.engine.discard_bucket(&self.find_kept(kept).await?).await.map_err(part_error)
+    }
+}

@@ -1,0 +1,9 @@
+//! Two engines on simulated disks, and a line that loses, repeats and delays calls. The judge is what clients read.
+
+mod following;
+mod keeping;
+mod line;
+mod model;
+mod pair;
+mod site;
+mod view;
