@@ -80,7 +80,7 @@ async function followLiveParts() {
   while (document.querySelector("[data-live]")) {
     await new Promise((resolve) => setTimeout(resolve, LIVE_PAUSE_MS));
     if (document.hidden) continue;
-    const isFresh = await refresh("[data-live]").then(() => true, () => false);
+    const isFresh = await refresh("[data-live], #read-only").then(() => true, () => false);
     document.getElementById("stale")?.toggleAttribute("hidden", isFresh);
   }
 }

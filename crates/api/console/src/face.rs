@@ -30,6 +30,8 @@ const MEMORY_BYTES: usize = 32 << 20;
 /// A download holds its part for long, so pages must not wait for the same memory.
 const ARCHIVE_MEMORY_BYTES: usize = 128 << 20;
 const MEMORY_WAIT: Duration = Duration::from_secs(10);
+/// The pages on the cluster must appear while the metadata does not answer.
+const ROLE_WAIT: Duration = Duration::from_millis(500);
 const HTML: &str = "text/html; charset=utf-8";
 
 type Answer = Result<Response<ReplyBody>, Problem>;
@@ -172,7 +174,8 @@ impl ConsoleFace {
             |link: Link| redirect(&format!("{}{}", visit.root, link.with(DONE, action).as_str()));
         match outcome? {
             Reply::Page(template, data) => {
-                let page = self.render(visit, template, data, failure)?;
+                let read_only = self.read_only_banner(visit).await;
+                let page = self.render(visit, template, data, failure, read_only.as_deref())?;
                 let memory = self.memory.of(claimant).reserve(page.len()).await?;
                 let status = failure.map_or(StatusCode::OK, |problem| problem.status);
                 Ok(with_body(status, HTML, memory.attach(page)))
@@ -183,12 +186,22 @@ impl ConsoleFace {
         }
     }
 
+    /// The reason for which this site takes no writes. It names the other site, so it needs a login.
+    async fn read_only_banner(&self, visit: &Visit) -> Option<String> {
+        visit.login.as_ref()?;
+        let control = &self.config.control;
+        let answer = runtime::timeout(&*control.runtime.clock, ROLE_WAIT, control.write_refusal());
+        // An unknown role shows no banner. The gate still refuses each write with the same words.
+        answer.await?.ok()?.map(|refusal| refusal.to_string())
+    }
+
     fn render(
         &self,
         visit: &Visit,
         template: &str,
         data: Value,
         failure: Option<&Problem>,
+        read_only: Option<&str>,
     ) -> Result<String, Problem> {
         let frame = json!({
             "root": visit.root,
@@ -198,6 +211,7 @@ impl ConsoleFace {
             "version": self.config.control.version,
             "has_tables": self.config.tables.is_some(),
             "notice": routes::notice(visit.query.text(DONE)),
+            "read_only": read_only,
             "failure": failure,
             "failed_form": failure.map(|_| visit.form.text("_form")),
             "typed": failure.map(|_| visit.form.by_name()),
@@ -224,7 +238,8 @@ impl ConsoleFace {
                 "status": problem.status.as_u16(),
                 "request_id": visit.info.id.to_string(),
             });
-            let page = self.render(visit, "error.html", minijinja::value::Serde(data).into(), None);
+            let data = minijinja::value::Serde(data).into();
+            let page = self.render(visit, "error.html", data, None, None);
             page.map(|page| with_body(problem.status, HTML, page))
         };
         response.unwrap_or_else(|_| {

@@ -38,6 +38,10 @@ fn under_dev(name: &str, flags: &str) {
     stop(server);
 }
 
+fn with_own_servers(name: &str, args: &[&str]) {
+    conformance::run_model(&format!("suites.console.{}", name.trim_end_matches(".py")), args);
+}
+
 #[test]
 fn every_script_has_a_test() {
     for file in std::fs::read_dir(SCRIPTS).expect("the folder exists") {
@@ -112,6 +116,12 @@ fn browser_machines() {
 fn browser_objects() {
     soak::needs!(Python, Program("chromium"), File(AXE));
     under_dev("test_browser_objects.py", "--nodes=1");
+}
+
+#[test]
+fn browser_site() {
+    soak::needs!(Python, Program("chromium"), File(AXE));
+    with_own_servers("test_browser_site.py", &[]);
 }
 
 /// Each class has the time of a whole script.

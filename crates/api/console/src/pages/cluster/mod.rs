@@ -1,4 +1,5 @@
-//! The operators' pages: health, machines, drives, jobs, tenants, events, replication, backups and operators.
+//! The operators' pages: health, machines, drives, jobs, tenants, events, replication, the standby site, backups and
+//! operators.
 //!
 //! The judgement and its reasons are those of `undercroft status`. The pages on health, machines and drives need only
 //! that status, which also answers while the metadata does not.
@@ -16,6 +17,7 @@ mod operators;
 mod overview;
 mod paging;
 mod replication;
+mod site;
 mod suspension;
 mod tenants;
 mod verdict;
@@ -101,6 +103,7 @@ pub(super) static SECTION: MenuSection = MenuSection {
             "FetchReplicas" => replication::fetch, "The fetch has begun.";
             "RemoveReplication" => replication::remove, "The replication has ended. The target keeps its replicas.";
         ),
+        page!("/cluster/site", "Site", site::show),
         page!("/cluster/backups", "Backups", backups::show,
             "StartBackup" => backups::start, "The backup has begun.";
             "RemoveHold" => backups::remove_hold, "The hold has ended.";
@@ -129,6 +132,7 @@ pub(super) static SECTION: MenuSection = MenuSection {
         "templates/cluster/overview.html",
         "templates/cluster/parts.html",
         "templates/cluster/replication.html",
+        "templates/cluster/site.html",
         "templates/cluster/tenant.html",
         "templates/cluster/tenants.html",
     ],

@@ -99,6 +99,7 @@ def cluster_views() -> list[View]:
         View("EventTargets", "/cluster/events"),
         View("EventTargets-added", "/cluster/events", then=sending("AddEventTarget", name="indexer", url=ENDPOINT)),
         View("Replication", "/cluster/replication"),
+        View("Site", "/cluster/site"),
         View("Backups", "/cluster/backups"),
         View("Operators", "/cluster/operators"),
     ]

@@ -1,0 +1,74 @@
+"""Chromium opens the page on a pair of sites in each role, and the banner. The script starts its own servers.
+
+With UC_PICTURES, it also saves each view in each look in that folder.
+"""
+
+import os
+import re
+import unittest
+from pathlib import Path
+
+from harness.console.chromium import LOOKS, Tab, launch
+from harness.console.harness import main
+from playwright.sync_api import Browser, expect
+from suites.console.tour import inspect
+from suites.standby.ledger import ROOT
+from suites.standby.pair import two_sites
+from suites.standby.round import Round
+from suites.standby.site import Site
+
+PAGE = "/cluster/site"
+
+
+class Sites(unittest.TestCase):
+    def open(self, browser: Browser, round: Round, site: Site) -> Tab:
+        tab = Tab(browser, re.findall(r"Console: +(\S+)", site.machines[0].log.read_text())[-1])
+        tab.sign_in(round.ledger.roots[ROOT])
+        tab.go(PAGE)
+        return tab
+
+    def assert_shows(self, tab: Tab, view: str, *texts: str) -> None:
+        """The page updates itself, so this waits for the texts."""
+        for text in texts:
+            expect(tab.page.locator("main")).to_contain_text(text, use_inner_text=True)
+        self.assertEqual(inspect(tab) + tab.take_faults(), [], view)
+        for look in LOOKS if "UC_PICTURES" in os.environ else ():
+            tab.wear(look)
+            tab.photograph(Path(os.environ["UC_PICTURES"], f"{view}-{look}.png"))
+        tab.wear("light")
+
+    def test_each_role_has_its_page_and_banner(self) -> None:
+        with two_sites() as pair, launch() as browser:
+            for site in pair.sites:
+                site.machines[0].flags = ("--console-listen=127.0.0.1:0",)
+            pair.found()
+            round = Round(pair, seed=0)
+            pair.primary.ask("operator", "add", "--root")
+            work = round.work()
+            doomed = work.create_table("invoices")
+            work.client().s3("POST", "traffic/unfinished", uploads="")
+            pair.add()
+            pair.catch_up()
+            work.delete_table(doomed)
+            pair.catch_up(pair.standby)
+            urls = {site.name: line.url for site, line in pair.lines.items()}
+
+            first = self.open(browser, round, pair.primary)
+            self.assert_shows(first, "primary", "takes writes", "of writes, at most", "Only at the primary", "traffic", urls["B"])
+            expect(first.page.locator("#read-only")).to_be_hidden()
+            second = self.open(browser, round, pair.standby)
+            self.assert_shows(second, "standby", "serves only reads", "Kept at this site", "invoices", "site promote")
+            second.go("/buckets")
+            self.assert_shows(second, "banner", f"takes no writes: send them to the primary at {urls['A']}")
+            second.follow(second.link("See both sites"))
+
+            pair.cut()
+            self.assert_shows(second, "silent", "No answer")
+            pair.standby.ask("site", "promote", "--yes")
+            pair.heal()
+            self.assert_shows(first, "replaced", "This site was replaced", "site rejoin")
+            expect(second.page.locator("#read-only")).to_be_hidden()
+
+
+if __name__ == "__main__":
+    main()
