@@ -30,3 +30,9 @@ fn a_lost_site_is_recovered_as_printed() {
     soak::needs!(Python);
     follow("operate/recover.md");
 }
+
+#[test]
+fn an_application_outlives_its_site_as_printed() {
+    soak::needs!(Python);
+    follow("operate/standby.md");
+}

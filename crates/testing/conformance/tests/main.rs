@@ -63,6 +63,7 @@ mod settings;
 mod setup_files;
 mod sharded;
 mod sharing;
+mod standby;
 mod sts;
 mod survival;
 mod switched_off;

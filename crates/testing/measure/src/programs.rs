@@ -65,6 +65,8 @@ pub(super) enum BenchmarkProgram {
     Queues(ScriptArgs),
     /// The refill of lost objects from a second site, against `undercroft mirror`.
     Refill(ScriptArgs),
+    /// A standby site over a line of 100 ms: its lag, its cost to the primary, and a switchover.
+    Standby(ScriptArgs),
 }
 
 impl BenchmarkProgram {
@@ -86,6 +88,7 @@ impl BenchmarkProgram {
             Self::Mirror(script) => script.run(root, "mirror_bench.py", &[]),
             Self::Queues(script) => script.run(root, "queues_bench.py", &[]),
             Self::Refill(script) => script.run(root, "refill_bench.py", &[]),
+            Self::Standby(script) => script.run(root, "standby_bench.py", &[]),
         }
     }
 }

@@ -12,6 +12,7 @@ from suites.operate.operator_model.machine import Machine, eventually, expect
 
 from .lost_site import recover
 from .page import Page
+from .standby import standby
 from .terminal import Terminal
 
 
@@ -107,7 +108,7 @@ def restore(page: Page, cluster: Cluster, step_2: list[str], kept: Path | None) 
 
 def main() -> None:
     path = Path(sys.argv[1])
-    guides = {"getting-started": getting_started, "replace": replace, "backup-restore": backup_restore, "recover": recover}
+    guides = {"getting-started": getting_started, "replace": replace, "backup-restore": backup_restore, "recover": recover, "standby": standby}
     follow = guides[path.stem]
     with tempfile.TemporaryDirectory() as folder:
         page, cluster = Page(path), Cluster(Path(folder), Shape.parse("2,2,2"), random.Random(0))
