@@ -50,7 +50,7 @@ pub(crate) async fn export(
     let mut notes = Vec::new();
     for (account, mut tenant) in accounts.into_iter().zip(tenants) {
         tenant.drop_missing(control, &known);
-        if account.id == control.root_account {
+        if account.id == control.root_account() {
             file.root = tenant.setup;
             notes.append(&mut tenant.notes);
         } else {
@@ -79,7 +79,7 @@ async fn with_data(
     account: &Account,
     limits: TenantLimits,
 ) -> StepResult<ExportedTenant> {
-    let numbers = AccountNumbers { own: account.id, root: control.root_account };
+    let numbers = AccountNumbers { own: account.id, root: control.root_account() };
     let mut notes = Vec::new();
     let mut setup = tenants::export(control, account, numbers, limits, &mut notes).await?;
     setup.buckets = Box::pin(buckets::export(control, faces, numbers, &mut notes)).await?;

@@ -245,7 +245,7 @@ impl SetupService for ClusterSetup {
             plan.changes().for_each(|change| list.add(change));
             return Ok(SetupReport { changes: list.changes, kept: plan.kept });
         }
-        let digest = digest_of(control, &request.setup.file).map_err(unread)?;
+        let digest = digest_of(control, &request.setup.file).await.map_err(unread)?;
         match self.run(control, &request.setup, &digest, cause).await? {
             RunEnd::Applied(report) => Ok(report),
             RunEnd::Skipped(_) => {

@@ -59,6 +59,12 @@ pub async fn apply_at_start(
 
 impl StartFile {
     async fn try_once(&self) -> RetryState {
+        if let Ok(Some(refusal)) = self.control.gate.site_refusal().await {
+            // The primary applies the file, and its changes follow. After a promotion this site applies it.
+            let notes = vec![format!("this machine's set-up file waits, because {refusal}")];
+            *self.findings.0.lock() = Findings { notes, ..Findings::default() };
+            return RetryState::JustFailed;
+        }
         let attempt = async { self.show_differences(self.apply().await?).await };
         Box::pin(attempt).await.unwrap_or_else(|cause| {
             let cause = cause.replacen("\n  ", ": ", 1).replace("\n  ", "; ");
@@ -114,7 +120,7 @@ impl StartFile {
             runtime::timeout(&*control.runtime.clock, READ_WAIT, read).await.and_then(Result::ok);
         let read = read.ok_or_else(|| format!("{name} or one of its secrets does not answer"))?;
         let loaded = read.map_err(|refusal| refusal.to_string())?;
-        let digest = digest_of(control, &loaded.file).map_err(|failure| failure.message)?;
+        let digest = digest_of(control, &loaded.file).await.map_err(|failure| failure.message)?;
         let end = Box::pin(self.setup.run(control, &loaded, &digest, RunCause::Start)).await;
         let end = end.map_err(|error| error.to_string())?;
         // Another machine may have made the file's keys a moment ago.

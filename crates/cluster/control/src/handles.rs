@@ -47,8 +47,8 @@ pub struct Control {
     pub gate: Gate,
     /// The owner of this process's writer sessions.
     pub owner: SessionOwner,
-    /// The tenant of an operation that names none.
-    pub root_account: AccountId,
+    /// The root account with which the cluster was made: see [`Self::root_account`].
+    pub first_root: AccountId,
     /// Batch ids of this process.
     pub writer: BatchIds,
     /// Long, resumable work.
@@ -61,6 +61,8 @@ pub struct Control {
     pub table_backups: Option<table_backups::TableBackups>,
     /// The switch that lets the S3 address serve DynamoDB; `None` on a store that takes no tables.
     pub one_address: Option<Arc<OneAddress>>,
+    /// This cluster's place in a pair of sites.
+    pub site: standby::LocalSite,
     /// The quotas and rate limits of tenants.
     pub quotas: Arc<quotas::TenantQuotas>,
     /// Reports on drives, metadata and redundancy.
@@ -145,6 +147,20 @@ pub struct Membership {
 pub struct NoCluster;
 
 impl Control {
+    /// The answer of this site to a client's write; `None` if it takes writes.
+    ///
+    /// # Errors
+    /// Those of the store.
+    #[runtime::boxed]
+    pub async fn write_refusal(&self) -> Result<Option<tenancy::site::NotPrimary>, kv::KvError> {
+        tenancy::site::refusal(&*self.kv).await
+    }
+
+    /// The tenant of an operation that names none. A standby takes over that of its primary.
+    pub fn root_account(&self) -> AccountId {
+        self.keyring.access_keys.credentials().present_account(self.first_root)
+    }
+
     /// The cluster's inventories.
     pub fn inventories(&self) -> inventory::Inventories {
         inventory::Inventories {

@@ -55,6 +55,8 @@ kinds! {
     ACCESS_KEY_USE: "/access-key-uses/*", Json;
     /// A summary of reads: by part and subject.
     ACCESS_PATTERN: "/access-patterns/*/*", Json;
+    /// The root account that a standby has taken over from its primary. The watch on access keys covers this path.
+    ADOPTED_ROOT: "/access-keys-root", Json;
     /// The key that signs the certificates of nodes.
     AUTHORITY: "/authority", Json;
     /// A replica write that a Deny of an ordinary action has refused: by bucket name.
@@ -109,6 +111,10 @@ kinds! {
     INVENTORY: "/inventories/*/*", Json;
     /// A piece of long, resumable work.
     JOB: "/jobs/*", Json;
+    /// A bucket that a site has set aside: by its id.
+    KEPT_BUCKET: "/kept-buckets/*", Json;
+    /// A table that a site has set aside: by its id.
+    KEPT_TABLE: "/kept-tables/*", Json;
     /// The replacement of a tenant's keys.
     KEY_ROTATION: "/key-rotations/*", Json;
     /// Which keys the keyring must have.
@@ -165,6 +171,16 @@ kinds! {
     SETUP_HISTORY: "/setup-history", Json;
     /// The machines that share repair and collection.
     SHARES: "/shares", Json;
+    /// This cluster's role in a pair of sites.
+    SITE: "/site", Json;
+    /// How far buckets have followed to the standby: by purpose and subject.
+    SITE_BUCKETS: "/site-buckets/*/*", Json;
+    /// What a site remembers of the other, such as the last heartbeat: by name.
+    SITE_STATE: "/site-state/*", Json;
+    /// What the tables of a paired site do, and how far they have followed.
+    SITE_TABLES: "/site-tables", Json;
+    /// How far tenants have followed to the standby: by purpose and subject.
+    SITE_TENANTS: "/site-tenants/*/*", Json;
     /// A fork that is being filled, or deleted snapshots whose objects are being freed: by bucket.
     SNAPSHOT_WORK: "/snapshot-work/*", Json;
     /// The uses of raw space, and their history.

@@ -40,6 +40,7 @@ use crate::account::{self, Tenant};
 use crate::action::{Action, ListAllMyBuckets, ReadOwnSettings, ReplicateOwnBucket};
 use crate::audit::{AuditSink, ChangeEvent, RefusingRule};
 use crate::policy::{ConditionKeys, Decision, KeyValues, RequestContext, Subject, decide_denies};
+use crate::site::{NotPrimary, WriteHold};
 use crate::{Authorized, BucketRef, ObjectRef, Principal, TenantQueues};
 
 pub use acl_use::AclUse;
@@ -62,6 +63,9 @@ pub enum Refusal {
     /// The caller may not do this to this resource.
     #[error("access denied")]
     AccessDenied,
+    /// The action is a write, and this site takes none.
+    #[error(transparent)]
+    NotPrimary(#[from] NotPrimary),
     /// The gate could not find out, and so denies.
     #[error(transparent)]
     Kv(#[from] KvError),
@@ -73,6 +77,7 @@ impl Refusal {
         match self {
             Self::NoSuchBucket => ErrorKind::NotFound,
             Self::AccessDenied => ErrorKind::Denied,
+            Self::NotPrimary(refusal) => refusal.kind(),
             Self::Kv(error) => error.kind(),
         }
     }
@@ -138,6 +143,7 @@ pub struct Gate {
     key_uses: Arc<KeyUses>,
     refused_replicas: Arc<RefusedReplicas>,
     costly_decisions: TenantQueues,
+    write_hold: WriteHold,
     /// The region in the ARNs of tables.
     region: Arc<str>,
     audit: Option<Arc<dyn AuditSink>>,
@@ -153,6 +159,7 @@ impl Gate {
             key_uses,
             refused_replicas: Arc::default(),
             costly_decisions,
+            write_hold: WriteHold::default(),
             region: "us-east-1".into(),
             audit: None,
         }
@@ -167,6 +174,26 @@ impl Gate {
     /// The region in the ARNs of tables.
     pub fn region(&self) -> &str {
         &self.region
+    }
+
+    /// The switch that holds back all writes through this gate and its clones.
+    pub fn write_hold(&self) -> &WriteHold {
+        &self.write_hold
+    }
+
+    /// The answer to a write that needs no proof, such as an operator's; `None` if this process takes writes. It costs a read.
+    ///
+    /// # Errors
+    /// Those of the store.
+    #[runtime::boxed]
+    pub async fn site_refusal(&self) -> Result<Option<NotPrimary>, KvError> {
+        let by_role = crate::site::refusal(&*self.kv).await?;
+        Ok(by_role.or_else(|| self.write_hold.refusal()))
+    }
+
+    /// Whether the last look-up of this tenant has found that the site takes no writes. It reads nothing.
+    pub fn is_read_only(&self, tenant: types::AccountId) -> bool {
+        self.cache.tenants.get(&tenant).is_some_and(|tenant| tenant.read_only.is_some())
     }
 
     /// The same gate, which reports its decisions to `audit`.
@@ -305,7 +332,7 @@ impl Gate {
     /// Looks the bucket up once and gives one answer for each key, in order. Each has condition keys of its own.
     ///
     /// # Errors
-    /// The bucket is missing or cannot be looked up.
+    /// The bucket is missing or cannot be looked up, or this site takes no writes.
     pub async fn authorize_entries<A: Action<Resource = ObjectRef>>(
         &self,
         requester: Requester<'_>,
@@ -317,7 +344,11 @@ impl Gate {
         let (mut answers, mut pacer) = (Vec::new(), DecisionPacer::new(self, tenant));
         for (key, keys) in entries {
             let object = ObjectRef { bucket: bucket.clone(), key };
-            answers.push(self.prove(&case, Requester { keys: &keys, ..requester }, object));
+            match self.prove(&case, Requester { keys: &keys, ..requester }, object) {
+                // This holds for every key, and clients retry only a request that fails as a whole.
+                Err(refusal @ Refusal::NotPrimary(_)) => return Err(refusal),
+                answer => answers.push(answer),
+            }
             pacer.spend(case.steps.take()).await;
         }
         Ok(answers)
@@ -458,7 +489,7 @@ impl Gate {
         let arn = case.arn_for(A::NAME, resource.arn(case));
         let question = case::Question::of::<A>(&arn);
         let pending = case
-            .require(self, requester, question)
+            .require(self, requester, question, A::EFFECT)
             .inspect_err(|_| self.refused_replicas.note(case, requester, question))?;
         let proof = Authorized::new(requester.caller.principal().cloned(), resource, pending);
         Ok(proof.with_floor(case.floor).with_twin(case.pending_twin(self, requester, question)))

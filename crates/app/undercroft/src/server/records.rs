@@ -16,16 +16,20 @@ use crate::buckets;
 use crate::config::ServerConfig;
 use crate::identities::Identities;
 
-/// Brings the records up to date with this start: accounts, holds and the buckets of the settings.
+/// Brings the records up to date with this start: accounts, holds and the buckets of the settings. A standby gets its
+/// accounts, buckets and KMS keys from its primary instead.
 pub(super) async fn prepare_records(
     config: &ServerConfig,
     start: &Start<'_>,
-    keys: &Keys,
+    keys: &mut Keys,
     engine: &Engine,
     workers: &Workers,
 ) -> anyhow::Result<(Secrets, Identities)> {
     let secrets = secrets(config, start, &keys.credentials, engine.clone()).await?;
     let Start { cluster, runtime, .. } = *start;
+    keys.first.account = keys.credentials.present_account(keys.first.account);
+    let refusal = tenancy::site::refusal(&*cluster.kv).await;
+    let takes_writes = refusal.context("the role of this site cannot be read")?.is_none();
     // New access keys must be durable before their account is: a cluster with accounts never makes keys.
     workers.start(cluster.keep_copies(engine.clone(), secrets.files.clone()).await?);
     let sweeper = TenantSweeper {
@@ -33,7 +37,7 @@ pub(super) async fn prepare_records(
         runtime: runtime.clone(),
         writer: secrets.writer.clone(),
     };
-    for account in keys.credentials.accounts() {
+    for account in keys.credentials.accounts().filter(|_| takes_writes) {
         sweeper
             .clear(account)
             .await
@@ -51,8 +55,11 @@ pub(super) async fn prepare_records(
     let identities =
         Identities::new(config, start.cluster, start.runtime, &secrets, start.auditing)?;
     let (gate, now) = (identities.gate.clone(), start.runtime.clock.now());
-    buckets::make(&config.buckets, &keys.first, (gate, engine), config.minio.as_ref(), now).await?;
-    config.kms.create_keys(engine, keys.first.account).await?;
+    if takes_writes {
+        let minio = config.minio.as_ref();
+        buckets::make(&config.buckets, &keys.first, (gate, engine), minio, now).await?;
+        config.kms.create_keys(engine, keys.first.account).await?;
+    }
     if let Some(is_on) = config.kms.encrypts_by_default() {
         control::encryption::switch::apply_setting(engine, &identities.gate, is_on, now).await?;
     }

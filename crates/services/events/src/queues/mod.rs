@@ -16,6 +16,7 @@ mod sealing;
 mod search;
 mod send;
 mod sightings;
+mod standby;
 mod sweeper;
 #[cfg(test)]
 mod tests;
@@ -37,6 +38,7 @@ pub use self::room::{QueueHolding, queue_holdings};
 pub use self::sealing::{MessageAttribute, MessageContent};
 pub use self::search::MessageClaim;
 pub use self::send::NewMessage;
+pub use self::standby::queue_definition;
 pub use self::sweeper::QueueSweeper;
 
 /// The most messages in one call that sends or receives.

@@ -56,7 +56,11 @@ impl QueueSweeper {
         for queue in self.events.read_all::<EventQueue>(DROPPED_QUEUE, None).await? {
             outcome = outcome.and(self.purge(&queue).await.map_err(EventError::from));
         }
-        let queues = self.events.queues(None).await?;
+        let mut queues = self.events.queues(None).await?;
+        // No client can receive on a standby, so its messages wait until it is the primary again.
+        if !queues.is_empty() && tenancy::site::refusal(&*self.events.feeds.kv).await?.is_some() {
+            queues.clear();
+        }
         let expiry = self.expiry_state().await?;
         let mut former = self.sightings.take();
         let mut present = HashMap::new();
