@@ -169,8 +169,14 @@ async fn send(
 impl SenderState {
     fn note(&mut self, outcome: Result<SendProgress, String>) {
         match outcome {
-            Ok(progress) => {
-                self.progress = SendProgress { missing: bounded(progress.missing), ..progress };
+            Ok(SendProgress { complete_at, missing, copying, .. }) => {
+                // The worker looks only once a second, so a step without a moment keeps the former one, with its exceptions.
+                let is_former_kept = complete_at.is_none() && self.progress.complete_at.is_some();
+                if !is_former_kept || !missing.is_empty() {
+                    self.progress.missing = bounded(missing);
+                }
+                self.progress.complete_at = complete_at.or(self.progress.complete_at);
+                self.progress.copying = copying;
                 self.error = None;
             }
             Err(error) => {
