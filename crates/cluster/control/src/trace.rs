@@ -134,7 +134,8 @@ impl Operation for TraceRequests {
     type Error = Infallible;
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
-        let unseen_gateways = if self.cursor.is_none() { count_unseen(control).await } else { None };
+        let unseen_gateways =
+            if self.cursor.is_none() { count_unseen(control).await } else { None };
         let mut cursor = self.cursor.unwrap_or_else(|| TraceCursor {
             watch: format!("{:016x}", control.runtime.entropy.nonzero_u64()),
             positions: BTreeMap::new(),

@@ -4,7 +4,8 @@
 use std::process::Command;
 
 use conformance::{
-    Client, Launch, Machine, MetaOutput, Place, Scratch, Server, get, post, server_binary, undercroft,
+    Client, Launch, Machine, MetaOutput, Place, Scratch, Server, get, post, server_binary,
+    undercroft,
 };
 use serde_json::Value;
 

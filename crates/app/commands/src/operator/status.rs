@@ -13,7 +13,8 @@ use crate::output::{Render, cell};
 
 impl Render for ClusterStatus {
     fn render(&self, out: &mut String) -> fmt::Result {
-        let Self { health, nodes, drives, draining, work, shares, jobs, space, is_one_address } = self;
+        let Self { health, nodes, drives, draining, work, shares, jobs, space, is_one_address } =
+            self;
         writeln!(out, "The cluster is {}.", cell(&health.status))?;
         health.problems.iter().try_for_each(|problem| writeln!(out, "  * {problem}"))?;
         if !nodes.is_empty() {
