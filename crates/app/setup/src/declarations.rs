@@ -110,7 +110,8 @@ impl AppliedSettings {
             !is_kept
         });
         for SetupChange { tenant, kind, name, fields, .. } in kept.changes {
-            let of_tenant = tenant.filter(|_| kind != "tenant").map(|it| format!(" of tenant {it}"));
+            let of_tenant =
+                tenant.filter(|_| kind != "tenant").map(|it| format!(" of tenant {it}"));
             plan.kept.push(format!(
                 "{kind} {name}{}: it was changed in the cluster (it differs in: {})",
                 of_tenant.unwrap_or_default(),
@@ -128,7 +129,8 @@ impl AppliedSettings {
     pub(crate) fn forget_replaced(&mut self, declared: &Declarations) {
         for (subject, settings) in &declared.0 {
             let Some(known) = self.applied.get_mut(subject) else { continue };
-            let staying = known.split(' ').filter(|digest| settings.values().any(|it| it == digest));
+            let staying =
+                known.split(' ').filter(|digest| settings.values().any(|it| it == digest));
             *known = Vec::from_iter(staying).join(" ");
         }
     }
@@ -191,7 +193,8 @@ mod tests {
     #[test]
     fn a_full_record_lets_a_start_undo_nothing() {
         let names = Vec::from_iter((0..8000).map(|number| format!("b{number}")));
-        let file = declared(names.iter().map(|name| (name.clone(), json!({ "cors": {} }))).collect());
+        let file =
+            declared(names.iter().map(|name| (name.clone(), json!({ "cors": {} }))).collect());
         let mut applied = AppliedSettings::default();
         applied.add(&file);
         assert!(json!(applied).to_string().len() < APPLIED_MAX_BYTES + 100);

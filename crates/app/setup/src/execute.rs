@@ -156,7 +156,8 @@ impl PlanRun<'_> {
                 })?;
             }
             StepAction::SetTenant(settings, copy) => {
-                account::change_settings(&**kv, runtime, writer, id, &|old| copy(old, settings)).await?;
+                account::change_settings(&**kv, runtime, writer, id, &|old| copy(old, settings))
+                    .await?;
             }
             StepAction::SetLimits(limits) => {
                 self.control.quotas.change(id, &|old| *old = *limits).await?;

@@ -65,8 +65,11 @@ pub(crate) async fn export(
 fn without_data(account: &Account) -> ExportedTenant {
     // They restrict the identities, so their absence must not go unnoticed.
     let settings = &account.settings;
-    let mut notes = Vec::from_iter(settings.limit.as_ref().map(|_| "the tenant's limit".to_owned()));
-    notes.extend(settings.public_access_block.map(|_| "the tenant's public access block".to_owned()));
+    let mut notes =
+        Vec::from_iter(settings.limit.as_ref().map(|_| "the tenant's limit".to_owned()));
+    notes.extend(
+        settings.public_access_block.map(|_| "the tenant's public access block".to_owned()),
+    );
     // Identities alone go to any tenant of any cluster, whose root tenant is a stranger to them.
     let numbers = AccountNumbers { own: account.id, root: account.id };
     ExportedTenant { numbers, setup: TenantSetup::default(), notes }

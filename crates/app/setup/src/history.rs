@@ -10,8 +10,8 @@ use control::Control;
 use kv::control::{self as records, FORMAT_VERSION, SETUP_HISTORY};
 use kv::{Batch, KvError};
 use serde::{Deserialize, Serialize};
-use tenancy::site::{RecordOwner, admit_change};
 use setup_file::SetupFile;
+use tenancy::site::{RecordOwner, admit_change};
 
 use crate::declarations::AppliedSettings;
 use crate::failure::{StepFailure, StepResult};
@@ -142,7 +142,8 @@ impl SetupHistory {
     pub(crate) fn set_kept(&mut self, digest: &str, kept: &[String]) {
         let mut lines = Vec::from_iter(kept);
         lines.sort_by_key(|line| !line.starts_with("key "));
-        let shown = lines.iter().take(KEPT_SHOWN).map(|it| it.chars().take(KEPT_LINE_MAX_CHARS).collect());
+        let shown =
+            lines.iter().take(KEPT_SHOWN).map(|it| it.chars().take(KEPT_LINE_MAX_CHARS).collect());
         self.kept = (!kept.is_empty()).then(|| KeptDifferences {
             digest: digest.to_owned(),
             count: kept.len(),

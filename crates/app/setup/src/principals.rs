@@ -41,7 +41,8 @@ pub(crate) fn drop_principals(
         for member in NAMING_MEMBERS {
             let all = members.get(member).map(items).unwrap_or_default();
             let names = all.iter().filter_map(Value::as_str);
-            let (lost, staying): (Vec<&str>, Vec<&str>) = names.partition(|it| *it != "*" && is_gone(it));
+            let (lost, staying): (Vec<&str>, Vec<&str>) =
+                names.partition(|it| *it != "*" && is_gone(it));
             if staying.is_empty() {
                 members.remove(member);
             } else if !lost.is_empty() {
@@ -52,7 +53,8 @@ pub(crate) fn drop_principals(
         let has_principal = !members.is_empty();
         // A deny also holds for a later user or tenant of the same name, and a condition may name what does not exist.
         if !is_negated && statement["Effect"] == "Deny" {
-            let (arns, others): (Vec<&str>, Vec<&str>) = gone.iter().map(String::as_str).partition(|it| is_entity(it));
+            let (arns, others): (Vec<&str>, Vec<&str>) =
+                gone.iter().map(String::as_str).partition(|it| is_entity(it));
             let accounts = Vec::from_iter(others.into_iter().map(account_in));
             if !arns.is_empty() {
                 statements.push(denial_if(&statement, "aws:PrincipalArn", json!(arns)));
@@ -135,8 +137,7 @@ mod tests {
     }
 
     fn denial_of(condition: Option<Value>) -> Value {
-        let mut denial =
-            json!({ "Effect": "Deny", "Principal": { "AWS": "*" }, "Action": "sqs:*", "Resource": "*" });
+        let mut denial = json!({ "Effect": "Deny", "Principal": { "AWS": "*" }, "Action": "sqs:*", "Resource": "*" });
         if let Some(condition) = condition {
             denial["Condition"] = json!({ "StringEquals": condition });
         }

@@ -251,7 +251,8 @@ impl SetupPlanner<'_> {
         for (name, text) in changed {
             let is_shorter =
                 name == "MessageRetentionPeriod" && settings.retention_s < queue.stored.retention_s;
-            let remark = if is_shorter { " (the shorter retention deletes older messages)" } else { "" };
+            let remark =
+                if is_shorter { " (the shorter retention deletes older messages)" } else { "" };
             let input = json!({ "QueueUrl": url, "Attributes": { name: text } });
             send(StepPhase::Queues, &format!("{name}{remark}"), "SetQueueAttributes", input);
         }

@@ -150,7 +150,12 @@ impl ExportedTenant {
         }
     }
 
-    fn mend_logging(&mut self, name: &BucketName, bucket: &mut BucketSetup, all: &BTreeSet<String>) {
+    fn mend_logging(
+        &mut self,
+        name: &BucketName,
+        bucket: &mut BucketSetup,
+        all: &BTreeSet<String>,
+    ) {
         let enabled = bucket.logging.as_ref().and_then(|it| it.get("LoggingEnabled"));
         let target = enabled.and_then(|it| it["TargetBucket"].as_str());
         if let Some(target) = target.filter(|it| !all.contains(*it)) {
@@ -159,7 +164,12 @@ impl ExportedTenant {
         }
     }
 
-    fn mend_notification(&mut self, control: &Control, name: &BucketName, bucket: &mut BucketSetup) {
+    fn mend_notification(
+        &mut self,
+        control: &Control,
+        name: &BucketName,
+        bucket: &mut BucketSetup,
+    ) {
         let Some(document) = &mut bucket.notification else { return };
         let mut obstacle = None;
         for rules in document.values_mut().filter_map(Value::as_array_mut) {
@@ -171,11 +181,15 @@ impl ExportedTenant {
                     return true;
                 };
                 let Some(setup) = self.setup.queues.get(queue) else {
-                    self.notes.push(format!("bucket {name}: its events for the deleted queue {queue}"));
+                    self.notes
+                        .push(format!("bucket {name}: its events for the deleted queue {queue}"));
                     return false;
                 };
-                let policy = setup.attributes.get(POLICY).map(|it| self.numbers.fill(&it.to_string()));
-                if policy.is_some_and(|it| !admits_events(control, self.numbers.own, queue, &it, name)) {
+                let policy =
+                    setup.attributes.get(POLICY).map(|it| self.numbers.fill(&it.to_string()));
+                if policy
+                    .is_some_and(|it| !admits_events(control, self.numbers.own, queue, &it, name))
+                {
                     obstacle = Some(format!("the queue {queue} refuses its events"));
                 }
                 true
@@ -220,7 +234,13 @@ impl ExportedTenant {
         }
     }
 
-    fn leave_out(&mut self, name: &BucketName, field: &str, cause: &str, document: Option<AwsDocument>) {
+    fn leave_out(
+        &mut self,
+        name: &BucketName,
+        field: &str,
+        cause: &str,
+        document: Option<AwsDocument>,
+    ) {
         let document = Value::from(document.unwrap_or_default());
         self.notes.push(format!("bucket {name}: its {field}, because {cause}: {document}"));
     }

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use control::setup::{ApplySetup, ExportScope, SetupAction, SetupError, SetupExport, SetupReport, SetupService};
+use control::setup::{
+    ApplySetup, ExportScope, SetupAction, SetupError, SetupExport, SetupReport, SetupService,
+};
 use control::{Control, OperationError as _};
 use iam::reconcile::{ConflictRule, IdentityStates};
 use runtime::Backoff;
@@ -189,7 +191,9 @@ impl ClusterSetup {
         let executed = async {
             let begin = |history: &mut SetupHistory| {
                 if !is_start || history.duty(digest) == StartDuty::Apply {
-                    for step in plan.steps.iter().filter(|it| it.change.action == SetupAction::Create) {
+                    for step in
+                        plan.steps.iter().filter(|it| it.change.action == SetupAction::Create)
+                    {
                         history.settings.forget_subject(&step.change);
                     }
                     if is_start {

@@ -92,7 +92,8 @@ impl StartFile {
             ));
         }
         notes.extend(self.reason_to_skip(history.duty(&digest)));
-        let state = if notes.is_empty() { RetryState::Settled } else { RetryState::Differing(digest) };
+        let state =
+            if notes.is_empty() { RetryState::Settled } else { RetryState::Differing(digest) };
         *self.findings.0.lock() = Findings { notes, ..Findings::default() };
         Ok(state)
     }
@@ -101,7 +102,9 @@ impl StartFile {
         let cause = match duty {
             StartDuty::Apply | StartDuty::Done => return None,
             StartDuty::Outdated => "another file was applied after it",
-            StartDuty::Overtaken => "it was never applied whole, and a later file has taken its place",
+            StartDuty::Overtaken => {
+                "it was never applied whole, and a later file has taken its place"
+            }
         };
         let name = self.path.display();
         Some(format!(

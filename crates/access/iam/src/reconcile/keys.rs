@@ -94,7 +94,9 @@ impl StoredKey {
             label: None,
             is_disabled: is_disabled.filter(|is_disabled| *is_disabled),
             policy: policy.filter(|_| limits.policy.is_none()),
-            expires_at: expiry.filter(|new| limits.expires_at_ms.is_none_or(|old| *new < old)).map(Some),
+            expires_at: expiry
+                .filter(|new| limits.expires_at_ms.is_none_or(|old| *new < old))
+                .map(Some),
         };
         KeyState { user: self.user.clone(), settings }
     }

@@ -126,7 +126,8 @@ impl StoredBucket {
                 bucket.documents.insert(kind.field, document);
             }
         }
-        bucket.policy = reply_to("policy").map(|it| String::from_utf8_lossy(it.body()).into_owned());
+        bucket.policy =
+            reply_to("policy").map(|it| String::from_utf8_lossy(it.body()).into_owned());
         bucket.is_replicated = reply_to("replication").is_some();
         if let Some(reply) = reply_to("acl") {
             let acl = tree(&reply)?;
@@ -167,7 +168,8 @@ pub(crate) async fn export(
     for name in names(control, numbers.own).await? {
         let read = Box::pin(StoredBucket::read(control, faces, numbers.own, &name)).await;
         let Some(bucket) = unless_code(read, &[NO_BUCKET])? else { continue };
-        let inventories = unless_code(get(faces, numbers.own, &name, "inventory").await, &[NO_BUCKET])?;
+        let inventories =
+            unless_code(get(faces, numbers.own, &name, "inventory").await, &[NO_BUCKET])?;
         let inventories = inventories.flatten().as_ref().map(tree).transpose()?.unwrap_or_default();
         for (is_there, what) in [
             (bucket.has_grants, "its ACL"),

@@ -225,7 +225,9 @@ impl BucketSettings<'_> {
             };
             if outcome == CarryOutcome::Open {
                 open.insert(setting);
-                if setting == Setting::Policy && is_closed(bucket.name, &bucket.read(setting).await?) {
+                if setting == Setting::Policy
+                    && is_closed(bucket.name, &bucket.read(setting).await?)
+                {
                     let cause = "it admits only root until it has its policy: mend that in the source and run this again, or set one in the target";
                     self.note(Severity::Differs, cause);
                 }
@@ -305,7 +307,9 @@ impl BucketSettings<'_> {
         setting: Setting,
     ) -> MirrorResult<CarryOutcome> {
         let name = setting.name();
-        let Some(mut source) = self.wanted(setting).await? else { return Ok(CarryOutcome::Settled) };
+        let Some(mut source) = self.wanted(setting).await? else {
+            return Ok(CarryOutcome::Settled);
+        };
         let target = bucket.read(setting).await?;
         let is_closed = is_closed(bucket.name, &target);
         // The target's owner loses nothing with a value that a mirror has put there.
@@ -335,7 +339,9 @@ impl BucketSettings<'_> {
         let facts = SettingFacts {
             source: &source,
             target: &target,
-            is_pending: is_ours || was_never_set || self.job.pending_settings.has(bucket.name, setting),
+            is_pending: is_ours
+                || was_never_set
+                || self.job.pending_settings.has(bucket.name, setting),
             has_default: is_ours || is_default(&target),
             is_removable: setting.is_removable(),
         };
