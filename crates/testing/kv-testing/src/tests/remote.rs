@@ -150,7 +150,7 @@ async fn sessions_are_opened_once_over_lines_that_lose_things() {
         assert_eq!(client.end_session(id).await.expect("has ended"), ended);
     }
     let unknown = client.end_session(SessionId::new(99)).await;
-    assert!(matches!(unknown, Err(KvError::Unavailable(why)) if why.contains("never opened")));
+    assert!(matches!(unknown, Err(KvError::Unavailable(why)) if why.contains("is unknown")));
     assert_eq!(store.sessions().await.expect("answers").len(), 21);
 }
 
