@@ -98,7 +98,10 @@ mod tests {
             (r#"url("a", "b/?", key="x/&y", nothing=none, empty="")"#, "../a/b%2F%3F?key=x/%26y"),
             ("1002003|number", "1,002,003"),
             (r#"1|counted("key") ~ 0|counted("policy", "policies")"#, "1 key0 policies"),
-            ("0|period ~ 3600|period ~ 5400|period ~ 121|period", "0 seconds1 hour90 minutes121 seconds"),
+            (
+                "0|period ~ 3600|period ~ 5400|period ~ 121|period",
+                "0 seconds1 hour90 minutes121 seconds",
+            ),
             ("86400000|rfc3339", "1970-01-02T00:00:00Z"),
             (r#""it is full"|sentence ~ "s3:x is none."|sentence"#, "It is full.s3:x is none."),
         ] {

@@ -24,8 +24,8 @@ pub use nats::NatsOptions;
 pub use queues::{
     BATCH_MAX_BYTES, BATCH_MAX_MESSAGES, DeadLetterSources, EventQueue, MessageAttribute,
     MessageClaim, MessageContent, MessageReceipt, NewMessage, QueueFault, QueueFill, QueueHolding,
-    QueueLength, QueueLimit, QueuePermission, QueueSettings, QueueSweeper, QueuedMessage, ReceiveOptions,
-    RedrivePolicy, check_queues, queue_definition, queue_holdings,
+    QueueLength, QueueLimit, QueuePermission, QueueSettings, QueueSweeper, QueuedMessage,
+    ReceiveOptions, RedrivePolicy, check_queues, queue_definition, queue_holdings,
 };
 pub use targets::{NewTarget, PushKind, PushTarget};
 pub use watch::BucketWatch;

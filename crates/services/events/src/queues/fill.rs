@@ -66,7 +66,8 @@ impl Events {
         // This also finds out which store sets the default of `queue_limit`, so it comes first.
         let tenant_max = self.read_tenant_limit_bytes().await;
         let routes = self.routes(None).await?;
-        let targets = BTreeSet::from_iter(routes.into_iter().map(|it| (it.status.tenant, it.target)));
+        let targets =
+            BTreeSet::from_iter(routes.into_iter().map(|it| (it.status.tenant, it.target)));
 
         let mut fills = Vec::new();
         let mut by_tenant = BTreeMap::<AccountId, u64>::new();
@@ -79,8 +80,13 @@ impl Events {
                 true => (QueueLimit::Events(name), EVENTS_MAX),
                 false => (QueueLimit::Messages(name), MESSAGES_MAX),
             };
-            let by_count = QueueFill { tenant, limit, used: held.messages, max: max.unsigned_abs() };
-            fills.push(std::cmp::max_by_key(by_count, self.fill_by_bytes(held), QueueFill::percent));
+            let by_count =
+                QueueFill { tenant, limit, used: held.messages, max: max.unsigned_abs() };
+            fills.push(std::cmp::max_by_key(
+                by_count,
+                self.fill_by_bytes(held),
+                QueueFill::percent,
+            ));
         }
         for (tenant, used) in by_tenant {
             fills.push(QueueFill { tenant, limit: QueueLimit::TenantBytes, used, max: tenant_max });

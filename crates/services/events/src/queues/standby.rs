@@ -42,7 +42,8 @@ impl Events {
             Some(stored) => control::decode(key, &stored.value)?,
             None => {
                 let address = QueueAddress { owner: wanted.tenant, name: wanted.name };
-                let queue = EventQueue::new(&address, QueueSettings::default(), &self.feeds.runtime);
+                let queue =
+                    EventQueue::new(&address, QueueSettings::default(), &self.feeds.runtime);
                 batch.write(Write::Add(queue.count_key(), 0));
                 queue
             }

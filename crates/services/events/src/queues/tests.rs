@@ -351,7 +351,12 @@ impl Bed {
     }
 
     /// The messages that are left after `seconds` and a step of `sweeper`.
-    async fn left_after(&self, seconds: u64, sweeper: &mut QueueSweeper, queue: &EventQueue) -> usize {
+    async fn left_after(
+        &self,
+        seconds: u64,
+        sweeper: &mut QueueSweeper,
+        queue: &EventQueue,
+    ) -> usize {
         self.pass(seconds);
         sweeper.step().await.unwrap();
         self.messages_in(queue).await

@@ -51,7 +51,8 @@ impl QueueClient {
     }
 
     pub(super) async fn attributes(&self) -> Result<QueueAttributes, Problem> {
-        let mut reply = self.call("GetQueueAttributes", json!({ "AttributeNames": ["All"] })).await?;
+        let mut reply =
+            self.call("GetQueueAttributes", json!({ "AttributeNames": ["All"] })).await?;
         let attributes = serde_json::from_value(reply["Attributes"].take());
         attributes.map(QueueAttributes).map_err(Problem::internal)
     }

@@ -18,15 +18,15 @@ pub(super) async fn send(visit: &Visit) -> Outcome {
         return Err(Problem::invalid("Fill in this field.").at("body"));
     }
     let input = json!({ "MessageBody": body, "DelaySeconds": visit.form.optional("delay") });
-    QueueClient::of(visit)?.call("SendMessage", input).await.map_err(|problem| {
-        match &*problem.code {
+    QueueClient::of(visit)?.call("SendMessage", input).await.map_err(
+        |problem| match &*problem.code {
             "InvalidParameterValue" if problem.message.starts_with("DelaySeconds") => {
                 problem.at("delay")
             }
             "InvalidParameterValue" | "InvalidMessageContents" => problem.at("body"),
             _ => problem,
-        }
-    })?;
+        },
+    )?;
     Ok(Reply::Back)
 }
 

@@ -31,7 +31,13 @@ pub(super) static SECTION: MenuSection = MenuSection {
     name: "queues",
     routes: &[
         Route::page("/queues", "Queues", SignedIn, |visit| Box::pin(list::show(visit)), LIST),
-        Route::page("/queues/queue", "Queue", SignedIn, |visit| Box::pin(queue::show(visit)), QUEUE),
+        Route::page(
+            "/queues/queue",
+            "Queue",
+            SignedIn,
+            |visit| Box::pin(queue::show(visit)),
+            QUEUE,
+        ),
     ],
     files: embed![
         "templates/queues/list.html",

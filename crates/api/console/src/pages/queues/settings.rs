@@ -60,7 +60,8 @@ pub(super) async fn save_numbers(visit: &Visit) -> Outcome {
         attributes.insert(name, visit.form.required(name)?);
     }
     // The face begins its refusal with the name of the attribute.
-    let blame = |problem: Problem| match NUMBERS.iter().find(|it| problem.message.starts_with(*it)) {
+    let blame = |problem: Problem| match NUMBERS.iter().find(|it| problem.message.starts_with(*it))
+    {
         Some(name) => problem.at(name),
         None => problem,
     };
