@@ -267,7 +267,8 @@ impl Credentials {
 
     /// The accounts that have a key in the configuration.
     pub fn accounts(&self) -> impl Iterator<Item = AccountId> + '_ {
-        let accounts: BTreeSet<_> = self.given.values().map(|key| self.present_account(key.account)).collect();
+        let accounts: BTreeSet<_> =
+            self.given.values().map(|key| self.present_account(key.account)).collect();
         accounts.into_iter()
     }
 

@@ -74,7 +74,8 @@ impl JobRunner {
         }
         let mut is_busy = !self.slices.is_empty();
         let mut failure = None;
-        for intake in self.intakes.iter_mut().filter(|it| !is_standby || it.kind.runs_on_standby()) {
+        for intake in self.intakes.iter_mut().filter(|it| !is_standby || it.kind.runs_on_standby())
+        {
             match guarded(Box::pin(intake.round(&all))).await {
                 Ok(has_submitted) => is_busy |= has_submitted,
                 Err(error) => failure = Some(error),

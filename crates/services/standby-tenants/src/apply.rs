@@ -144,7 +144,8 @@ impl TenantsConfig {
             let keys = keys.collect::<Result<Vec<_>, _>>()?;
             let found = self.kv.multi_get(&keys).await?;
             for ((change, key), stored) in some.iter().zip(&keys).zip(&found) {
-                let step = RecordStep { owner, key, stored: stored.as_ref(), sealer: sealer.as_ref() };
+                let step =
+                    RecordStep { owner, key, stored: stored.as_ref(), sealer: sealer.as_ref() };
                 let staged = match &change.edit {
                     RecordEdit::Remove => self.stage_removal(batch, &step).await?,
                     RecordEdit::Replace(value) | RecordEdit::Add(value) => {
@@ -274,10 +275,11 @@ impl TenantsConfig {
 }
 
 const UNKNOWN_KIND: &str = "the standby does not know this kind of record: upgrade it";
-const UNREADABLE: &str = "the standby cannot read this record or its own copy: run `undercroft check` there";
-const NO_KEYRING: &str = "a machine of the standby lacks the keyring: see `undercroft status` there";
-const HIDDEN_KEY: &str =
-    "the standby's configuration has another key with this id: give it the same secret or another id";
+const UNREADABLE: &str =
+    "the standby cannot read this record or its own copy: run `undercroft check` there";
+const NO_KEYRING: &str =
+    "a machine of the standby lacks the keyring: see `undercroft status` there";
+const HIDDEN_KEY: &str = "the standby's configuration has another key with this id: give it the same secret or another id";
 
 fn changeable_kind(key: &Key) -> Option<FollowedKind> {
     FollowedKind::of(key).filter(|followed| followed.form != RecordForm::Tenant)

@@ -105,7 +105,8 @@ impl SitePart for TenantsPart {
             wire::COMPARE => encode(&self.config.compare(site, decode(&body)?).await?),
             wire::APPLY => encode(&self.config.apply(site, decode(&body)?).await?),
             _ => {
-                let message = "this site does not know the call: upgrade it to the primary's release";
+                let message =
+                    "this site does not know the call: upgrade it to the primary's release";
                 Err(PartError::new(ErrorKind::NotImplemented, message))
             }
         }
@@ -127,7 +128,9 @@ enum ChangeError {
     OtherRole,
     #[error("a later call has overtaken this one")]
     Overtaken,
-    #[error("the tenant's record cannot be read at the primary, and the standby has no readable one")]
+    #[error(
+        "the tenant's record cannot be read at the primary, and the standby has no readable one"
+    )]
     NoTenant,
     #[error(transparent)]
     Kv(#[from] KvError),

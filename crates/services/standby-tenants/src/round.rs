@@ -81,10 +81,12 @@ impl Round<'_> {
     /// Turns what is stored into what the standby shall have.
     fn select(&self, listing: &mut Listing) -> Result<(), KvError> {
         let tenants = listing.values().filter(|listed| listed.kind == TENANT);
-        let tenants = BTreeMap::from_iter(tenants.map(|listed| (listed.owner, listed.held.clone())));
+        let tenants =
+            BTreeMap::from_iter(tenants.map(|listed| (listed.owner, listed.held.clone())));
         listing.retain(|_, listed| {
             // The rest are leftovers of deleted tenants.
-            let has_owner = listed.owner == RecordOwner::Cluster || tenants.contains_key(&listed.owner);
+            let has_owner =
+                listed.owner == RecordOwner::Cluster || tenants.contains_key(&listed.owner);
             has_owner && listed.configured_at != Some(self.site.other_cluster)
         });
         for (owner, portable) in tenants {
@@ -122,7 +124,11 @@ impl Round<'_> {
         for (difference, key) in changed.chain(absent) {
             let Some(listed) = listing.get(&key) else { continue };
             let is_new_key = difference == Difference::Absent && listed.kind == ACCESS_KEY;
-            all.push((listed.owner, if is_new_key { Difference::AbsentKey } else { difference }, key));
+            all.push((
+                listed.owner,
+                if is_new_key { Difference::AbsentKey } else { difference },
+                key,
+            ));
         }
         all.sort();
         let mut owners = BTreeMap::from_iter(self.logged.iter().map(|owner| (*owner, Vec::new())));
@@ -202,8 +208,11 @@ impl Parcel<'_> {
         if (self.records >= CALL_MAX_RECORDS || self.bytes >= CALL_MAX_BYTES)
             && let Some(last) = self.changes.owners.last()
         {
-            let rest =
-                OwnerChanges { owner: last.owner, tenant: last.tenant.clone(), records: Vec::new() };
+            let rest = OwnerChanges {
+                owner: last.owner,
+                tenant: last.tenant.clone(),
+                records: Vec::new(),
+            };
             self.send().await?;
             self.changes.owners.push(rest);
         }

@@ -84,7 +84,9 @@ impl TenantsConfig {
                         batch.write(Write::Delete(change.key.clone()));
                     }
                 }
-                Ok::<_, KvError>((batch.writes.is_empty() || self.commit(batch).await?).then_some(()))
+                Ok::<_, KvError>(
+                    (batch.writes.is_empty() || self.commit(batch).await?).then_some(()),
+                )
             })
             .await?;
         }
@@ -126,7 +128,8 @@ impl SendStep<'_> {
     }
 
     async fn compare_some(&mut self) -> Result<(), PartError> {
-        let is_due = self.state.compared_at.is_none_or(|at| self.began_at >= at + COMPARISON_INTERVAL);
+        let is_due =
+            self.state.compared_at.is_none_or(|at| self.began_at >= at + COMPARISON_INTERVAL);
         let Some(first) = self.state.next_account.or(is_due.then_some(0)) else { return Ok(()) };
         let tenants = tenants_from(&*self.config.kv, first, TENANTS_PER_ROUND + 1).await?;
         let mut count = tenants.len().min(TENANTS_PER_ROUND);
@@ -210,7 +213,8 @@ impl SenderState {
                 cause: "they are named once the faults above are mended".to_owned(),
             });
         }
-        let copying = CopyProgress { unit: "tenants".to_owned(), done: self.compared_tenants, total: None };
+        let copying =
+            CopyProgress { unit: "tenants".to_owned(), done: self.compared_tenants, total: None };
         SendProgress {
             complete_at: self.complete_at,
             missing,

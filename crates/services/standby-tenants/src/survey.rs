@@ -52,7 +52,8 @@ impl TenantsConfig {
             let status = &route.status;
             (format!("bucket {}, to {}", status.owner, status.name), status.pending)
         });
-        let cause = "only the site that took a change sends its events, and only while it is the primary";
+        let cause =
+            "only the site that took a change sends its events, and only while it is the primary";
         all.extend(shortfalls("changes with undelivered events", routes, cause));
 
         if site::read(&*self.kv).await?.is_some_and(|(site, _)| site.role == SiteRole::Replaced) {

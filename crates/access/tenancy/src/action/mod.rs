@@ -168,7 +168,8 @@ mod tests {
 
     #[test]
     fn only_sts_and_the_verbs_that_read_pass_a_standby() {
-        let verbs = ["Get", "BatchGet", "List", "Describe", "Query", "Scan", "PartiQLSelect", "Simulate"];
+        let verbs =
+            ["Get", "BatchGet", "List", "Describe", "Query", "Scan", "PartiQLSelect", "Simulate"];
         for action in all() {
             let (service, operation) = action.name.split_once(':').expect("a service");
             let is_read = verbs.iter().any(|verb| operation.starts_with(verb));

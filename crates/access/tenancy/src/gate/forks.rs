@@ -41,7 +41,12 @@ impl Gate {
         let arn = bucket.arn(&case);
         let list_keys = with_key(author, "s3:prefix", "");
         let lister = Requester { keys: &list_keys, ..plain };
-        case.require(self, lister, Question::of::<ListBucketVersions>(&arn), ListBucketVersions::EFFECT)?;
+        case.require(
+            self,
+            lister,
+            Question::of::<ListBucketVersions>(&arn),
+            ListBucketVersions::EFFECT,
+        )?;
 
         let objects = format!("{arn}/");
         let any_version = OpenKeys::version(author.keys());

@@ -29,7 +29,8 @@ impl Gate {
         let granting = if relies_on_original { original } else { result };
         let other = if relies_on_original { result } else { original };
         let veto = case.function_veto(self, requester, other)?;
-        let mut pending = case.require(self, requester, granting, GetObjectThroughFunction::EFFECT)?;
+        let mut pending =
+            case.require(self, requester, granting, GetObjectThroughFunction::EFFECT)?;
         if pending.is_some() && !relies_on_original {
             pending = Some(case.defer(self, requester, result, decide_result_or_original));
         }

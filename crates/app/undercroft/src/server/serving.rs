@@ -55,7 +55,8 @@ pub(super) async fn serve_engine(
 ) -> anyhow::Result<()> {
     let Start { cluster, runtime, .. } = *start;
     let workers = Arc::new(Workers::new(runtime.clock.clone()));
-    let (secrets, identities) = prepare_records(config, start, &mut keys, &engine, &workers).await?;
+    let (secrets, identities) =
+        prepare_records(config, start, &mut keys, &engine, &workers).await?;
     let throttle = engine.throttle().clone();
     let (tables, table_workers) = tables::engine(cluster, runtime, &secrets, throttle);
     let (is_gateway, obstacle) =

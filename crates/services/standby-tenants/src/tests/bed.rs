@@ -93,24 +93,46 @@ impl Site {
         let session = SessionId::new(1);
         kv.open_session(session, "test", UnixMillis(0)).await.unwrap();
         let sequence = AtomicU64::new(1);
-        let writer: BatchIds =
-            Arc::new(move || BatchId { session, sequence: sequence.fetch_add(1, Ordering::Relaxed) });
+        let writer: BatchIds = Arc::new(move || BatchId {
+            session,
+            sequence: sequence.fetch_add(1, Ordering::Relaxed),
+        });
         let keychain = Keychain::new(kv.clone(), runtime.clone(), writer.clone());
         assert!(keychain.adopt(Keyring::random(&*runtime.entropy)).await.unwrap());
         account::ensure(&*kv, writer(), first_root, UnixMillis(0)).await.unwrap();
         let credentials = Credentials::new([root_key]);
-        let access_keys =
-            AccessKeys::new(kv.clone(), runtime.clone(), writer.clone(), keychain.clone(), credentials);
+        let access_keys = AccessKeys::new(
+            kv.clone(),
+            runtime.clone(),
+            writer.clone(),
+            keychain.clone(),
+            credentials,
+        );
         let outbound =
             OutboundClient::new(&OutboundOptions::default(), &RealDisk, clock.clone()).unwrap();
         let tuning = FeedTuning::STANDARD;
-        let feeds = FeedStore { kv: kv.clone(), writer: writer.clone(), runtime: runtime.clone(), tuning };
+        let feeds =
+            FeedStore { kv: kv.clone(), writer: writer.clone(), runtime: runtime.clone(), tuning };
         let events = Events::new(feeds, "us-east-1", keychain.clone(), &outbound);
         let gate = Gate::new(kv.clone());
-        let iam = Iam::new(kv.clone(), runtime.clone(), writer.clone(), gate.clone(), access_keys.clone());
+        let iam = Iam::new(
+            kv.clone(),
+            runtime.clone(),
+            writer.clone(),
+            gate.clone(),
+            access_keys.clone(),
+        );
         let cluster = ClusterId::new(number.into());
-        let config =
-            TenantsConfig { kv, runtime, writer, keychain, access_keys, events, cluster, first_root };
+        let config = TenantsConfig {
+            kv,
+            runtime,
+            writer,
+            keychain,
+            access_keys,
+            events,
+            cluster,
+            first_root,
+        };
         let site = Self { number, store, clock, part: TenantsPart::new(config), gate, iam };
         site.put("/version", r#"{"v":1,"uses":4}"#).await;
         Arc::new(site)
@@ -195,7 +217,11 @@ impl Site {
         let Some(known) = access_keys.credentials().find(key.id.as_str()) else { return false };
         let principal = known.principal();
         known.secret.expose() == key.secret.expose()
-            && self.gate.authorize::<ListAllMyBuckets>(&principal, key.account, &now()).await.is_ok()
+            && self
+                .gate
+                .authorize::<ListAllMyBuckets>(&principal, key.account, &now())
+                .await
+                .is_ok()
     }
 
     pub(super) async fn assert_sound(&self) {
@@ -252,7 +278,10 @@ impl Pair {
         for _ in 0..20 {
             let progress = self.step().await;
             if !progress.has_more {
-                assert_eq!(progress.complete_at, Some(self.primary.handles().runtime.clock.monotonic()));
+                assert_eq!(
+                    progress.complete_at,
+                    Some(self.primary.handles().runtime.clock.monotonic())
+                );
                 return progress;
             }
         }

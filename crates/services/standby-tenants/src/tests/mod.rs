@@ -16,7 +16,9 @@ use tenancy::action::iam::IamAction;
 use tenancy::action::{CreateBucket, GetItem, PutItem, events::SendMessage};
 use tenancy::identity::IdentityRevision;
 use tenancy::policy::KeyValues;
-use tenancy::{AccessKey, Credentials, IamResource, QueueAddress, Refusal, Requester, TableAddress};
+use tenancy::{
+    AccessKey, Credentials, IamResource, QueueAddress, Refusal, Requester, TableAddress,
+};
 use types::{AccountId, BucketName, ErrorKind, QueueName, TableName};
 
 use self::bed::{ALLOW_ALL, Pair, Site, account, configured, now, user};
@@ -49,7 +51,10 @@ async fn keys_tokens_and_secrets_work_under_the_other_keyring_and_an_idle_pair_d
     let stored = standby.get(&format!("/access-keys/{}", ada.key.id)).await.unwrap();
     assert!(!stored.contains(&types::hex::encode(ada.key.secret.expose().as_bytes())));
     assert_eq!(standby.get("/tenant-names/acme").await, Some(acme.to_string()));
-    assert_eq!(primary.part.contents().await.unwrap(), [format!("tenant {acme}"), "identity ada".into()]);
+    assert_eq!(
+        primary.part.contents().await.unwrap(),
+        [format!("tenant {acme}"), "identity ada".into()]
+    );
 
     // Each of these arrives by the log alone.
     let new = NewTarget {
@@ -158,7 +163,9 @@ async fn a_site_that_is_not_the_primary_refuses_writes_and_serves_reads() {
     for answer in [
         create_bucket(standby, &ada).await,
         table.authorize::<PutItem>(&now(), &KeyValues::new(), None).map(drop),
-        gate.authorize_queue::<SendMessage>(&principal, &now(), KeyValues::new(), queue).await.map(drop),
+        gate.authorize_queue::<SendMessage>(&principal, &now(), KeyValues::new(), queue)
+            .await
+            .map(drop),
         ask_iam(IamAction::CreateUser).await,
     ] {
         let refusal = answer.unwrap_err();
@@ -226,7 +233,10 @@ async fn a_full_standby_takes_a_revocation_and_catches_up_later() {
     for key in [ada, bob] {
         primary.handles().access_keys.set_disabled(&key.id, true).await.unwrap();
         let missing = pair.settle().await.missing;
-        assert!(matches!(&missing[..], [only] if only.cause.contains("out of space")), "{missing:?}");
+        assert!(
+            matches!(&missing[..], [only] if only.cause.contains("out of space")),
+            "{missing:?}"
+        );
         assert!(!standby.admits(&key).await);
     }
     *standby.store.room.lock() = Headroom::Enough;
