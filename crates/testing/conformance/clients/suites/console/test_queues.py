@@ -32,7 +32,7 @@ class Queues(ConsoleCase):
             self.send(DelaySeconds=delay_s)
         SQS.receive_message(QueueUrl=self.url, MaxNumberOfMessages=2, VisibilityTimeout=900)
         [body] = self.console.get("/queues", search=self.name).dom.all("tbody")
-        self.assertEqual([cell.text for cell in body.all("td")], ["none", "3", "2", "1"])
+        self.assertEqual([cell.text for cell in body.all("td")], ["none", "1", "3", "2"])
         self.assert_shows(Visitor(new_tenant(unique("tenant"))).get("/queues"), "No queues yet")
 
     def test_names(self) -> None:
