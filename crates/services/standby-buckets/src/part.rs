@@ -71,7 +71,7 @@ fn shown(kept: &KeptBucket) -> Kept {
     Kept {
         id: id_of(kept),
         kind: "bucket".to_owned(),
-        name: kept.name.to_string(),
+        name: kept.shown_as.as_ref().unwrap_or(&kept.name).to_string(),
         account: kept.account,
         cause,
         kept_at: kept.kept_at_ms,
