@@ -191,8 +191,8 @@ def backlog(load: Load, alone: Server, pair: Pair) -> None:
         waiting += report["requests"]
         print(f"  line cut, {waiting} writes wait: {max(memory):.0f} MB; without a standby {max(baseline):.0f} MB", flush=True)
     pair.line.heal()
-    seconds, memory = sampled(pair.primary.catch_up, pair.primary.own_memory_mb)
-    peaks = f"the primary has at most {max(memory):.0f} MB, the standby {pair.standby.peak_memory_mb()} MB"
+    seconds, memory = sampled(pair.primary.catch_up, lambda: max(pair.primary.own_memory_mb(), pair.standby.own_memory_mb()))
+    peaks = f"neither site has more than {max(memory):.0f} MB"
     print(f"  the standby catches up in {seconds:.1f} s, {waiting / seconds:.0f} a second; {peaks}", flush=True)
 
 

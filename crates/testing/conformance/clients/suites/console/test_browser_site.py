@@ -54,7 +54,7 @@ class Sites(unittest.TestCase):
             urls = {site.name: line.url for site, line in pair.lines.items()}
 
             first = self.open(browser, round, pair.primary)
-            self.assert_shows(first, "primary", "takes writes", "of writes, at most", "Only at the primary", "traffic", urls["B"])
+            self.assert_shows(first, "primary", "takes writes", "of writes, at most", "Only at this site", "traffic", urls["B"])
             expect(first.page.locator("#read-only")).to_be_hidden()
             second = self.open(browser, round, pair.standby)
             self.assert_shows(second, "standby", "serves only reads", "Kept at this site", "invoices", "site promote")

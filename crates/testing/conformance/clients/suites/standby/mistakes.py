@@ -54,6 +54,7 @@ def wrong_pairings(pair: Pair) -> None:
         site.restart()
         full.refuses(*add, saying="upgrade finalize")
         site.ask("upgrade", "finalize")
+        site.ask("one-address", "on")
     round = Round(pair, seed=0)
 
     own_key = pair.key_file(full)
@@ -240,6 +241,7 @@ def things_that_stay(pair: Pair) -> None:
     url = client.queues("CreateQueue", QueueName="jobs")["QueueUrl"]
     client.queues("SendMessage", QueueUrl=url, MessageBody="waiting")
     client.s3("PUT", "staying")
+    client.s3("PUT", "staying", b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>", versioning="")
     (upload,) = texts(client.s3("POST", "staying/unfinished", uploads=""), "UploadId")
     client.s3("PUT", "staying/secret", b"secret", CUSTOMER_KEY)
     pair.primary.ask("snapshot", "create", "staying", "monday")
