@@ -87,6 +87,7 @@ def set_secret(machine: Machine, name: str, secret: str) -> None:
     """Replaces the secret of a user's key by hand."""
     file = machine.home / "secret"
     file.write_text(secret)
+    machine.attempt("key", "delete", name)
     machine.attempt("key", "create", "--user", name, "--id", name, "--secret-file", file)
 
 
@@ -390,7 +391,7 @@ class Starts(SetupCase):
             self.assertFalse(works(machine, key(drawn["AccessKeyId"], drawn["SecretAccessKey"])))
             valid = [(name, secret) for name in names for secret in (SECRET, OTHER_SECRET, THIRD_SECRET) if works(machine, key(name, secret))]
             self.assertEqual(valid, [("rotated", THIRD_SECRET), ("unchanged", OTHER_SECRET)])
-            self.assertRegex(str(machine.status()["notes"]), "the start kept 4 .*key unchanged")
+            self.assertRegex(str(machine.status()["notes"]), "the start kept 5 .*key unchanged")
         self.apply(machine, later)
         urllib.request.urlopen(f"http://{machine.endpoint('Admin')}/workers/setup/run", data=b"", timeout=PATIENCE_S).close()
         eventually(lambda: expect("the start kept" not in str(machine.status()["notes"]), "the note stays"))
