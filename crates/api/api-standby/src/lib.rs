@@ -69,7 +69,8 @@ impl Face for StandbyFace {
 
     /// The sites call each other every second.
     fn is_probe(&self, head: &Parts) -> bool {
-        CallHead::parse(head.uri.path(), &head.headers).is_some_and(|it| it.kind() == CallKind::Paired)
+        CallHead::parse(head.uri.path(), &head.headers)
+            .is_some_and(|it| it.kind() == CallKind::Paired)
     }
 
     fn answer<'a>(
@@ -166,10 +167,13 @@ impl StandbyFace {
         let pacer = exchange.pacer();
         match paced(&pacer, call.signer(), verdict, |(principal, _)| principal).await {
             Ok((_, key)) => Ok(key),
-            Err(error @ SignatureError::Throttled) => Err(LinkError::Unreachable(error.to_string())),
+            Err(error @ SignatureError::Throttled) => {
+                Err(LinkError::Unreachable(error.to_string()))
+            }
             Err(_) => {
                 exchange.set_error_code("AccessDenied");
-                let cause = "it does not know this key: `undercroft key create` there makes one";
+                let cause =
+                    "it does not know this key: `undercroft key create --root` there makes one";
                 Err(LinkError::Refused(cause.to_owned()))
             }
         }
@@ -187,7 +191,8 @@ impl StandbyFace {
         if is_unlimited && key.account == (self.config.root_account)() {
             return Ok(());
         }
-        let cause = "the key must belong to the root of its first tenant, and have no policy or expiry";
+        let cause =
+            "the key must belong to the root of its first tenant, and have no policy or expiry";
         Err(LinkError::Refused(cause.to_owned()))
     }
 }

@@ -101,7 +101,8 @@ impl LocalSite {
         head.require_body(&body)?;
         // The body may have taken long, so the role is read only now.
         let pair = self.read().await.map_err(unavailable)?;
-        let is_member = |it: &PairReading| it.site.pair == head.signer && !it.standing.state.is_leaving;
+        let is_member =
+            |it: &PairReading| it.site.pair == head.signer && !it.standing.state.is_leaving;
         let pair = pair.filter(is_member).ok_or_else(stranger)?;
         match head.name.as_str() {
             STANDING => self.answer_standing(pair, &body).await.map_err(LinkError::Part),

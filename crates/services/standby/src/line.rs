@@ -163,7 +163,8 @@ impl SiteLine {
         wait: Duration,
     ) -> Result<StandingAnswer, LinkError> {
         let began_at = self.runtime.clock.monotonic();
-        let body = self.question(STANDING, encode(&question).map_err(LinkError::Part)?, wait).await?;
+        let body =
+            self.question(STANDING, encode(&question).map_err(LinkError::Part)?, wait).await?;
         let StandingAnswer { standing, report } = decode(&body).map_err(LinkError::Part)?;
         let duration = self.runtime.clock.monotonic().saturating_sub(began_at);
         Ok(StandingAnswer { standing, report: report.aged(duration) })
@@ -201,14 +202,20 @@ mod tests {
 
     #[test]
     fn secrets_travel_only_under_tls_or_on_loopback() {
-        for url in ["https://b.example", "http://127.0.0.2:9", "http://[::1]:9", "http://localhost"] {
+        for url in ["https://b.example", "http://127.0.0.2:9", "http://[::1]:9", "http://localhost"]
+        {
             assert_eq!(checked_url(&format!("{url}/"), "--to").unwrap(), url);
         }
         for url in ["http://b.example", "http://10.0.0.1", "http://a.localhost", "http://0.0.0.0"] {
             assert!(matches!(checked_url(url, "--to"), Err(SiteError::NotEncrypted(_))), "{url}");
         }
-        for url in ["", "b.example", "https://b/bucket", "https://b?a", "https://b#a", "https://u:p@b"] {
-            assert!(matches!(checked_url(url, "--to"), Err(SiteError::MalformedUrl { .. })), "{url}");
+        for url in
+            ["", "b.example", "https://b/bucket", "https://b?a", "https://b#a", "https://u:p@b"]
+        {
+            assert!(
+                matches!(checked_url(url, "--to"), Err(SiteError::MalformedUrl { .. })),
+                "{url}"
+            );
         }
     }
 }

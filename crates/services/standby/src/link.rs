@@ -93,7 +93,8 @@ pub fn encode(value: &impl Serialize) -> Result<Bytes, PartError> {
 /// If it is malformed. The message quotes none of it, because it may hold secrets.
 pub fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, PartError> {
     serde_json::from_slice(body).map_err(|error| {
-        let message = format!("a message between the sites is malformed at byte {}", error.column());
+        let message =
+            format!("a message between the sites is malformed at byte {}", error.column());
         PartError::new(ErrorKind::Invalid, message)
     })
 }

@@ -80,7 +80,8 @@ impl LocalSite {
             let parts = self.report(&pair).await?.parts.into_iter();
             let unfinished = parts.filter(|part| part.loss_ms.is_none()).map(|part| part.name);
             let unfinished = Vec::from_iter(unfinished).join(", ");
-            if pair.site.role == SiteRole::Standby && !unfinished.is_empty() && !accepts_incomplete {
+            if pair.site.role == SiteRole::Standby && !unfinished.is_empty() && !accepts_incomplete
+            {
                 return Err(SiteError::Incomplete(unfinished));
             }
             self.order(&pair, &next).await
@@ -161,7 +162,11 @@ impl LocalSite {
     }
 
     /// `None` after a conflict.
-    async fn order(&self, pair: &PairReading, next: &SiteStanding) -> Result<Option<()>, SiteError> {
+    async fn order(
+        &self,
+        pair: &PairReading,
+        next: &SiteStanding,
+    ) -> Result<Option<()>, SiteError> {
         let is_done = self.advance(pair, next).await?;
         (self.config.wake)();
         Ok(is_done.then_some(()))
@@ -231,7 +236,8 @@ impl LocalSite {
 fn obstacle(report: &LossReport, limit: Duration) -> Option<String> {
     let mut parts: Vec<_> = report.parts.iter().collect();
     parts.sort_by_key(|part| std::cmp::Reverse(part.loss_ms.unwrap_or(u64::MAX)));
-    let lacking = parts.iter().find_map(|part| part.missing.first()).map(|it| format!("it lacks {it}"));
+    let lacking =
+        parts.iter().find_map(|part| part.missing.first()).map(|it| format!("it lacks {it}"));
     let late = parts.first().and_then(|part| {
         let state = match part.loss_ms {
             None => "are not copied yet".to_owned(),

@@ -216,7 +216,9 @@ impl LocalSite {
         match self.is_at(&primary_url, from).await {
             Ok(true) => {}
             Ok(false) => {
-                return Err(unfit(format!("it finds another cluster at {primary_url}: give --own-url")));
+                return Err(unfit(format!(
+                    "it finds another cluster at {primary_url}: give --own-url"
+                )));
             }
             Err(error) => {
                 return Err(unfit(format!(
@@ -277,6 +279,9 @@ impl LocalSite {
             return Ok(());
         }
         contents.truncate(CONTENTS_SHOWN);
-        Err(unfit(format!("it is not empty, and was left as it is. It has {}", contents.join(", "))))
+        Err(unfit(format!(
+            "it is not empty, and was left as it is. It has {}",
+            contents.join(", ")
+        )))
     }
 }

@@ -81,7 +81,8 @@ impl PartSenders {
         let mut parts = Vec::new();
         for part in &site.config.parts {
             let progress = SendProgress::default();
-            let state = Arc::new(Mutex::new(SenderState { name: part.name(), progress, error: None }));
+            let state =
+                Arc::new(Mutex::new(SenderState { name: part.name(), progress, error: None }));
             parts.push(state.clone());
             loops.spawn(send(site.clone(), part.clone(), calls.clone(), state, term.clone()));
         }
@@ -182,7 +183,11 @@ impl SenderState {
             Err(error) => {
                 let error = bounded_text(&error);
                 if self.error.is_none() {
-                    tracing::warn!(part = self.name, error, "sending to the standby failed; it is tried again");
+                    tracing::warn!(
+                        part = self.name,
+                        error,
+                        "sending to the standby failed; it is tried again"
+                    );
                 }
                 self.error = Some(error);
             }

@@ -49,7 +49,8 @@ impl LocalSite {
         let asked = async { self.line(&pair.site).ok()?.standing().await.ok() };
         // Even a late start asks once.
         let wait = HOLD_MAX.saturating_sub(self.since(began_at)).max(Duration::from_secs(1));
-        let Some(other) = runtime::timeout(&*self.config.runtime.clock, wait, asked).await.flatten()
+        let Some(other) =
+            runtime::timeout(&*self.config.runtime.clock, wait, asked).await.flatten()
         else {
             let is_over = self.since(began_at) >= HOLD_MAX;
             if is_over {

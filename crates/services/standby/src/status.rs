@@ -139,7 +139,10 @@ fn role_problem(site: &SiteRecord, own: &SiteStanding, report: &LossReport) -> O
         "at the standby, run {promote} to keep its data, or {rejoin} to make it a copy of the restored primary"
     );
     if let Some(cause) = &report.mode_error {
-        return Some(format!("this site's role ({}) is not in force yet: {cause}", role_name(own.role)));
+        return Some(format!(
+            "this site's role ({}) is not in force yet: {cause}",
+            role_name(own.role)
+        ));
     }
     if own.state.refuses_primary && other.is_none_or(SiteStanding::leads) {
         return Some(format!(
@@ -155,7 +158,9 @@ fn role_problem(site: &SiteRecord, own: &SiteStanding, report: &LossReport) -> O
         (SiteRole::Standby | SiteRole::Replaced, Some(other)) if !other.leads() => {
             let is_passing = own.is_handed_role_by(other) || other.is_handed_role_by(own);
             (!is_passing).then(|| {
-                format!("neither site is the primary: run {promote} at the site whose data is to stay")
+                format!(
+                    "neither site is the primary: run {promote} at the site whose data is to stay"
+                )
             })
         }
         (SiteRole::Replaced, _) => Some(format!(

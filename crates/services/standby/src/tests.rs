@@ -159,8 +159,10 @@ impl World {
         let session = SessionId::new(1);
         kv.open_session(session, "test", UnixMillis(0)).await.unwrap();
         let sequence = AtomicU64::new(1);
-        let writer: BatchIds =
-            Arc::new(move || BatchId { session, sequence: sequence.fetch_add(1, Ordering::SeqCst) });
+        let writer: BatchIds = Arc::new(move || BatchId {
+            session,
+            sequence: sequence.fetch_add(1, Ordering::SeqCst),
+        });
         let keychain = Keychain::new(kv.clone(), self.runtime.clone(), writer.clone());
         assert!(keychain.adopt(keys::Keyring::random(&*self.runtime.entropy)).await.unwrap());
         let part = Arc::new(NumberPart {
@@ -173,7 +175,8 @@ impl World {
         let cluster = ClusterId::new(self.runtime.entropy.u128());
         let world = self.clone();
         let audit = Arc::default();
-        let mut site = TestSite { world, url, cluster, kv, writer, keychain, part, audit, workers: None };
+        let mut site =
+            TestSite { world, url, cluster, kv, writer, keychain, part, audit, workers: None };
         site.set_format(4).await;
         site.start().await;
         site
@@ -359,7 +362,10 @@ fn a_switchover_carries_the_last_write_or_gives_up() {
         assert!(a.view().await.unwrap().loss_ms.is_some(), "the former primary has a whole copy");
         b.until(|_| a.number() == 3).await;
         let roles = b.audit.0.lock().join(" ").replace(&format!(" url={A:?}"), "");
-        assert_eq!(roles, r#"role="standby" epoch=1 role="taking over" epoch=2 role="primary" epoch=2"#);
+        assert_eq!(
+            roles,
+            r#"role="standby" epoch=1 role="taking over" epoch=2 role="primary" epoch=2"#
+        );
     });
 }
 

@@ -271,7 +271,10 @@ mod tests {
             "0000000000000000000000000000000a 3 4 5 6 7 3 \
              ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad pair"
         );
-        assert_eq!(headers[SIGNATURE_HEADER], "7e8d4be1b282c9cc5a654df5446441cc47ae2d5035eb8d980a14069a4e86bbae");
+        assert_eq!(
+            headers[SIGNATURE_HEADER],
+            "7e8d4be1b282c9cc5a654df5446441cc47ae2d5035eb8d980a14069a4e86bbae"
+        );
     }
 
     #[test]

@@ -185,7 +185,8 @@ impl LeaderTenure {
         let revision = pair.site_revision;
         let known = self.handover.take().filter(|times| times.revision == revision);
         if pair.site.role == SiteRole::HandingOver {
-            let mut times = known.unwrap_or(HandoverTimes { revision, began_at: now, frozen_at: None });
+            let mut times =
+                known.unwrap_or(HandoverTimes { revision, began_at: now, frozen_at: None });
             times.frozen_at = times.frozen_at.or(pair.standing.state.is_settled.then_some(now));
             self.handover = Some(times);
         }
@@ -245,7 +246,8 @@ impl LeaderTenure {
 
     async fn ask(&mut self, pair: &PairReading) -> Result<StandingAnswer, String> {
         let line = self.site.line(&pair.site).map_err(|error| error.to_string())?;
-        let wait = self.time_left(&pair.standing).unwrap_or(ANSWER_WAIT).clamp(HEARTBEAT, ANSWER_WAIT);
+        let wait =
+            self.time_left(&pair.standing).unwrap_or(ANSWER_WAIT).clamp(HEARTBEAT, ANSWER_WAIT);
         let answer = line.ask(StandingQuestion { has_news: self.has_news }, wait).await;
         self.has_news &= answer.is_err();
         answer.map_err(|error| error.to_string())

@@ -120,7 +120,8 @@ impl From<SiteRole> for RoleName {
 
 impl From<PairView> for PairStatus {
     fn from(view: PairView) -> Self {
- let PairView { site, refuses_primary, other_role, loss_ms, parts, left_behind, problems } = view;
+        let PairView { site, refuses_primary, other_role, loss_ms, parts, left_behind, problems } =
+            view;
         let missing = parts.iter().flat_map(|part| part.missing.clone()).collect();
         let part = |PartReport { name, loss_ms, copying, error, .. }| PartStatus {
             name,
@@ -131,7 +132,7 @@ impl From<PairView> for PairStatus {
         Self {
             role: site.role.into(),
             epoch: site.epoch,
-refuses_primary,
+            refuses_primary,
             other: OtherSite {
                 url: site.other_url,
                 cluster: site.other_cluster.to_string(),

@@ -178,7 +178,8 @@ impl World {
         let is_beat_due = self.below(2) == 0;
         let site = &mut self.sites[at];
         let Disks { standing: own, revision, .. } = site.disks.clone();
-        let is_current = |terms: CallTerms| CallTerms { beat: own.state.beat, ..terms } == own.terms();
+        let is_current =
+            |terms: CallTerms| CallTerms { beat: own.state.beat, ..terms } == own.terms();
         if !site.sends.is_some_and(is_current) || !own.leads() {
             site.sends = None;
             site.complete_at = None;
@@ -190,7 +191,15 @@ impl World {
         let is_drained = site.frozen.zip(complete_at).is_some_and(|((_, at), it)| it > at);
         let facts = LeaderFacts { is_drained, is_overdue, is_beat_due };
         let asked_at = self.now;
-        site.attempts.push(Attempt { act, own, revision, facts, complete_at, asked_at, answer: None });
+        site.attempts.push(Attempt {
+            act,
+            own,
+            revision,
+            facts,
+            complete_at,
+            asked_at,
+            answer: None,
+        });
     }
 
     /// Moves one attempt on: its question arrives, or it ends with the answer.
@@ -223,7 +232,12 @@ impl World {
         }
     }
 
-    fn observe(&mut self, at: usize, attempt: &Attempt, answer: Option<(SiteStanding, LossReport)>) {
+    fn observe(
+        &mut self,
+        at: usize,
+        attempt: &Attempt,
+        answer: Option<(SiteStanding, LossReport)>,
+    ) {
         let Some((other, theirs)) = answer else { return };
         let site = &mut self.sites[at];
         let mut report = site.report(self.now);
@@ -261,7 +275,9 @@ impl World {
                 self.tally.switchovers += 1;
                 let [own, other] = [at, 1 - at].map(|at| &self.sites[at].disks);
                 let has_all = own.writes == other.writes;
-                assert!(has_all || other.standing.role != SiteRole::Standby || self.went_back[1 - at]);
+                assert!(
+                    has_all || other.standing.role != SiteRole::Standby || self.went_back[1 - at]
+                );
             }
             _ => {}
         }
@@ -285,7 +301,10 @@ impl World {
         }
         assert_eq!(disks.mode, PartMode::Following);
         let prunes = !disks.writes.is_subset(&writes);
-        assert!(!prunes || !self.went_back[from] || self.went_back[to], "a restored primary pruned");
+        assert!(
+            !prunes || !self.went_back[from] || self.went_back[to],
+            "a restored primary pruned"
+        );
         assert!(!prunes || self.has_given_up_writes, "the standby lost a write");
         disks.writes = writes;
         self.applied_at[to] = sent_at;
@@ -336,7 +355,8 @@ impl World {
             720..810 => self.send(at),
             810..920 if !self.calls.is_empty() => {
                 let index = self.below(self.calls.len());
-                let call = if is_unlucky { self.calls[index].clone() } else { self.calls.remove(index) };
+                let call =
+                    if is_unlucky { self.calls[index].clone() } else { self.calls.remove(index) };
                 self.deliver(call, self.below(8) != 0);
             }
             920..945 => self.begin(at, Act::SwitchOver, false),

@@ -150,8 +150,10 @@ impl SiteCommand {
         match self {
             Self::Add(args) => args.run(),
             Self::Status(call) => call.run(GetSiteStatus),
-            Self::Set(SetSiteArgs { to, keep_deleted, call }) => call
-                .run(ChangeSite { to: to.map(SecretUrl), keep_deleted_secs: seconds(keep_deleted) }),
+            Self::Set(SetSiteArgs { to, keep_deleted, call }) => call.run(ChangeSite {
+                to: to.map(SecretUrl),
+                keep_deleted_secs: seconds(keep_deleted),
+            }),
             Self::Switchover(SwitchoverArgs { timeout, asking }) => {
                 let timeout_secs = seconds(timeout).map(|seconds| seconds.max(1));
                 asking.run(SwitchOver { timeout_secs }, text::before_switchover)
@@ -212,8 +214,10 @@ impl DiscardArgs {
         let Self { id, asking } = self;
         let all = asking.call.ask(&ListKept)?.kept;
         let named: Vec<_> = all.iter().filter(|kept| kept.id == id || kept.name == id).collect();
-        let found = named.iter().find(|kept| kept.id == id || named.len() == 1).with_context(|| {
-            format!("{} kept things are named {id:?}: give an id from `undercroft site kept`", named.len())
+        ensure!(!named.is_empty(), "nothing named {id:?} is kept here: see `undercroft site kept`");
+        let found = named.iter().find(|kept| kept.id == id || named.len() == 1);
+        let found = found.with_context(|| {
+            format!("several things named {id:?} are kept: give an id from `undercroft site kept`")
         })?;
         output::progress(&printable(&text::before_discarding(found)));
         asking.require_consent("Delete it?")?;

@@ -70,17 +70,29 @@ pub(super) fn before_promotion(
     if matches!(pair.role, RoleName::Primary | RoleName::HandingOver) {
         bail!(OrderRefusal::IsPrimary);
     }
-    ensure!(!pair.other.role.is_some_and(leads) || pair.refuses_primary, OrderRefusal::PrimaryAnswers);
+    ensure!(
+        !pair.other.role.is_some_and(leads) || pair.refuses_primary,
+        OrderRefusal::PrimaryAnswers
+    );
     let mut consequences = vec![match (pair.loss_ms, pair.role) {
-        (_, RoleName::Replaced) => format!("This gives up all that {url} has taken since it replaced this site."),
-        _ if pair.refuses_primary => {
-            format!("This keeps this site's data, and gives up all that {url} has taken since it went back.")
+        (_, RoleName::Replaced) => {
+            format!("This gives up all that {url} has taken since it replaced this site.")
         }
-        (Some(ms), _) => format!("This gives up at most the writes that {url} has taken in the last {}.", loss_text(ms)),
+        _ if pair.refuses_primary => {
+            format!(
+                "This keeps this site's data, and gives up all that {url} has taken since it went back."
+            )
+        }
+        (Some(ms), _) => format!(
+            "This gives up at most the writes that {url} has taken in the last {}.",
+            loss_text(ms)
+        ),
         (None, RoleName::Standby) if !accepts_incomplete => bail!(
             "this site has no whole copy, so what it lacks is unknown; --accept-incomplete promotes it all the same"
         ),
-        (None, _) => "This site may have no whole copy: any bucket, table or key may be missing.".to_owned(),
+        (None, _) => {
+            "This site may have no whole copy: any bucket, table or key may be missing.".to_owned()
+        }
     }];
     consequences.extend(list("This site also lacks:", &pair.missing));
     if pair.role == RoleName::Standby {
@@ -114,15 +126,21 @@ pub(super) fn before_rejoin(pair: &PairStatus) -> anyhow::Result<OrderQuestion> 
 pub(super) fn before_removal(pair: &PairStatus) -> anyhow::Result<OrderQuestion> {
     let url = &pair.other.url;
     let mut consequences = vec![if leads(pair.role) {
-        format!("This site loses its standby. {url} keeps its copy and today's keys, and learns of no later revocation.")
+        format!(
+            "This site loses its standby. {url} keeps its copy and today's keys, and learns of no later revocation."
+        )
     } else {
-        format!("This site stops following {url}, learns of no later revocation, and takes writes by itself.")
+        format!(
+            "This site stops following {url}, learns of no later revocation, and takes writes by itself."
+        )
     }];
     if !leads(pair.role) && pair.loss_ms.is_none() {
         consequences.push("Its copy is not whole.".to_owned());
     }
-    consequences.push("Buckets and tables that are kept here stay until you discard them.".to_owned());
-    consequences.push("The two cannot be paired again, because a new standby must be empty.".to_owned());
+    consequences
+        .push("Buckets and tables that are kept here stay until you discard them.".to_owned());
+    consequences
+        .push("The two cannot be paired again, because a new standby must be empty.".to_owned());
     Ok(OrderQuestion { consequences, question: "End the pair?" })
 }
 
@@ -139,13 +157,19 @@ impl Render for SiteStatus {
     fn render(&self, out: &mut String) -> fmt::Result {
         let Some(pair) = &self.pair else { return writeln!(out, "This site is not paired.") };
         let url = &pair.other.url;
-        let mut lines = vec![format!("This site is {} (epoch {}).", role_text(pair.role), pair.epoch)];
+        let mut lines =
+            vec![format!("This site is {} (epoch {}).", role_text(pair.role), pair.epoch)];
         lines.push(match (pair.other.role, &pair.other.error) {
             (Some(role), _) => format!("{url} is {}.", role_text(role)),
-            (None, error) => format!("{url}: {}.", error.as_deref().unwrap_or("no answer")),
+            (None, error) => format!(
+                "The role of {url} is unknown: {}.",
+                error.as_deref().unwrap_or("no answer")
+            ),
         });
         lines.push(match pair.loss_ms {
-            Some(ms) => format!("A failover would lose at most the writes of the last {}.", loss_text(ms)),
+            Some(ms) => {
+                format!("A failover would lose at most the writes of the last {}.", loss_text(ms))
+            }
             None => "No standby has a whole copy, so the loss of a failover is unknown.".to_owned(),
         });
         lines.extend(pair.parts.iter().map(part_line));
