@@ -24,6 +24,9 @@ const FULL_LOOK: Duration = Duration::from_secs(60);
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// A removal is final, so a few missed rounds of gossip must not cause one.
 const SILENCE_MIN: Duration = Duration::from_secs(10);
+/// Format 3 forgets no writer session, and about 49,000 fit into a message between machines. The rest is kept for
+/// permanent machines, so that they can always start.
+const SESSIONS_REFUSED: usize = 30_000;
 
 /// The worker that removes the nodes of ephemeral gateways that are gone.
 pub struct DepartedGateways {
@@ -95,6 +98,17 @@ impl DepartedGateways {
         nodes::forget_ephemeral(&self.records).await?;
         Ok(())
     }
+}
+
+/// Refuses another ephemeral gateway once a store of format 3 has too many writer `sessions`.
+pub(super) fn check_room(sessions: usize) -> Result<(), String> {
+    if sessions < SESSIONS_REFUSED {
+        return Ok(());
+    }
+    Err(format!(
+        "the metadata has {sessions} writer sessions, and cannot forget any yet: run `undercroft upgrade finalize` \
+         before you start more ephemeral gateways"
+    ))
 }
 
 /// How long a gateway may be silent. One that is still starting has not begun to gossip.
@@ -169,6 +183,12 @@ async fn is_member(kv: &dyn Kv, id: NodeId) -> Result<bool, KvError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn too_many_sessions_refuse_a_gateway_and_name_the_remedy() {
+        assert_eq!(check_room(29_999), Ok(()));
+        assert!(check_room(30_000).is_err_and(|why| why.contains("upgrade finalize")));
+    }
 
     #[test]
     fn a_short_repair_after_removes_no_gateway_that_starts_or_misses_a_beat() {

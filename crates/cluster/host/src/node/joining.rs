@@ -22,9 +22,11 @@ use runtime::disk::Disk;
 use runtime::{Clock, RealClock};
 use serde::{Deserialize, Serialize};
 use tenancy::Keychain;
+use tenancy::formats::is_format_4;
 use tokio::sync::OnceCell;
 use types::{ClusterId, DriveId, NodeId, UnixMillis};
 
+use super::departures;
 use super::files::{Facts, NodeFiles, Reach, everything};
 use crate::home::{KEYS, MachineFiles};
 use crate::metadata::{Engine, Marker, Whereabouts};
@@ -198,6 +200,10 @@ impl Door {
             is_ephemeral: knock.is_ephemeral,
         };
         self.check_old_drives(&knock.old_drives).await?;
+        let kv = self.invitations.records.kv();
+        if knock.is_ephemeral && !is_format_4(kv).await.map_err(|error| error.to_string())? {
+            departures::check_room(kv.sessions().await.map_err(|error| error.to_string())?.len())?;
+        }
         let request = JoinRequest { node: knock.node, facts, csr: knock.csr };
         let tokens = self.invitations.tokens().await.map_err(|error| error.to_string())?;
         let joined = tokens.redeem(&token, &request).await;
