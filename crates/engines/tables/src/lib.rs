@@ -26,8 +26,8 @@ pub mod throughput;
 pub mod value;
 
 pub use error::{
-    CreateError, DeleteError, Failure, ReadError, SiteError, StreamError, TransactError, UpdateTableError,
-    WriteError,
+    CreateError, DeleteError, Failure, ReadError, SiteError, StreamError, TransactError,
+    UpdateTableError, WriteError,
 };
 pub use number::{Number, NumberError};
 pub use value::{Item, Kind, Value, ValueError};

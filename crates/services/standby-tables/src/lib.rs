@@ -120,8 +120,10 @@ impl SitePart for TablesPart {
 
     async fn left_behind(&self) -> Result<Vec<Shortfall>, PartError> {
         let all = control::TABLE_TRANSFER.prefix(&[]).map_err(part_error)?;
-        let page =
-            self.kv.scan(&KeyRange::prefix(&all), TRANSFERS_COUNTED_MAX, Direction::Forward).await?;
+        let page = self
+            .kv
+            .scan(&KeyRange::prefix(&all), TRANSFERS_COUNTED_MAX, Direction::Forward)
+            .await?;
         let mut backups = 0;
         let mut running = 0;
         for entry in &page.entries {
@@ -183,7 +185,8 @@ impl SitePart for TablesPart {
 
     async fn recover(&self, kept: &Kept, name: &str) -> Result<(), PartError> {
         let (tables, id) = self.find(kept)?;
-        let name = TableName::new(name).map_err(|error| PartError::new(ErrorKind::Invalid, error))?;
+        let name =
+            TableName::new(name).map_err(|error| PartError::new(ErrorKind::Invalid, error))?;
         tables.recover(id, &name).await.map_err(part_error)
     }
 

@@ -17,9 +17,8 @@ use crate::{NAME, part_error};
 /// A call takes so much of the log, and so much of a copy.
 const CALL_BYTES: usize = 2 << 20;
 // The last commit may exceed that by half a batch. Without a backlog a page follows, which one scan may exceed.
-const _: () = assert!(
-    2 * CALL_BYTES + limits::KV_BATCH_MAX_BYTES / 2 + (2 << 20) <= standby::BODY_BYTES_MAX
-);
+const _: () =
+    assert!(2 * CALL_BYTES + limits::KV_BATCH_MAX_BYTES / 2 + (2 << 20) <= standby::BODY_BYTES_MAX);
 /// The log's floor rises at most this often, since each rise is a commit.
 const RELEASE_INTERVAL: Duration = Duration::from_secs(1);
 const TABLES_COUNTED_MAX: usize = 100;
@@ -52,7 +51,14 @@ struct Moment {
 
 impl SenderMemory {
     pub(crate) fn new(log: &OwnLog, site: &SiteRecord) -> Self {
-        Self { log: log.id, copy: site.copy, standby: Standby::Unknown, goal: None, released_at: None, empty: Range::default() }
+        Self {
+            log: log.id,
+            copy: site.copy,
+            standby: Standby::Unknown,
+            goal: None,
+            released_at: None,
+            empty: Range::default(),
+        }
     }
 
     pub(crate) fn is_of(&self, log: &OwnLog, site: &SiteRecord) -> bool {
@@ -86,7 +92,9 @@ impl Sender<'_> {
         let after = if is_idle { memory.empty.end } else { position.through };
         let read = self.tables.read_log(&self.log, after, now.revision, CALL_BYTES);
         let Some(log) = read.await.map_err(part_error)? else {
-            tracing::warn!("the standby needs changes that the tables' log lacks, and gets a fresh copy");
+            tracing::warn!(
+                "the standby needs changes that the tables' log lacks, and gets a fresh copy"
+            );
             return self.begin(memory, &status).await;
         };
         let through = log.through;
@@ -118,7 +126,11 @@ impl Sender<'_> {
             }
         }
         if replica.copy.is_some() {
-            return Ok(SendProgress { copying: copying(&replica), missing: missing(&replica), ..go_on() });
+            return Ok(SendProgress {
+                copying: copying(&replica),
+                missing: missing(&replica),
+                ..go_on()
+            });
         }
         Ok(SendProgress {
             complete_at: complete_at(&mut memory.goal, now, through),

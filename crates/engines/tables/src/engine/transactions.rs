@@ -390,7 +390,11 @@ impl Inner {
     }
 
     /// Removes what is known of an account's old transactions; once in each quarter of an hour.
-    pub(super) async fn forget_transactions(&self, account: AccountId, now: Quarter) -> Result<(), Failure> {
+    pub(super) async fn forget_transactions(
+        &self,
+        account: AccountId,
+        now: Quarter,
+    ) -> Result<(), Failure> {
         if self.forgotten.lock().insert(account, now) == Some(now) {
             return Ok(());
         }

@@ -243,7 +243,13 @@ mod tests {
         };
         let state = SiteState {
             mode: TableMode::Following,
-            log: Some(OwnLog { id: 1, start: Revision(2), floor: Revision(3), base: None, confirmed: None }),
+            log: Some(OwnLog {
+                id: 1,
+                start: Revision(2),
+                floor: Revision(3),
+                base: None,
+                confirmed: None,
+            }),
             replica: Some(Replica { position: None, unreadable: 0, copy: Some(copy) }),
             ..SiteState::default()
         };

@@ -149,7 +149,8 @@ impl Site {
             role: SiteRole::Primary,
         };
         let site = Self { kv, engine, keychain, part, record, runtime, keyring, writer };
-        site.store(control::VERSION.key(&[]).expect("a key"), br#"{"v":1,"uses":4}"#.to_vec()).await;
+        site.store(control::VERSION.key(&[]).expect("a key"), br#"{"v":1,"uses":4}"#.to_vec())
+            .await;
         site
     }
 
@@ -172,7 +173,8 @@ impl Site {
 
     /// Forgets what the sender remembers, as a new leader does.
     pub(super) fn restart(&mut self) {
-        let part = TablesPart::new(Some(self.engine.clone()), self.kv.clone(), self.runtime.clone());
+        let part =
+            TablesPart::new(Some(self.engine.clone()), self.kv.clone(), self.runtime.clone());
         self.part = Arc::new(part);
     }
 

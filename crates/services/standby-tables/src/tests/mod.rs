@@ -138,7 +138,8 @@ async fn streams_and_recovery_reach_back_before_a_promotion() {
     assert_eq!(stream.begun_at_ms, former.begun_at_ms);
     assert_ne!(stream.site_tag, former.site_tag);
 
-    let logged = control::read_all::<table_backups::LoggedTable>(&*pair.primary.kv, control::TABLE_LOG);
+    let logged =
+        control::read_all::<table_backups::LoggedTable>(&*pair.primary.kv, control::TABLE_LOG);
     let (logged, _) = logged.await.expect("read").pop().expect("the archiver finds the log");
     let log = table.settings.log.as_ref().expect("a log");
     assert_eq!(log.window.map(|window| window.days), Some(7));
@@ -190,7 +191,9 @@ async fn small_deletions_of_large_items_are_split_into_batches_that_fit() {
     pair.primary.create("music", Some(View::OldImage)).await;
     set_recovery(&pair.primary, "music").await;
     for pk in 0..30 {
-        pair.primary.put("music", item([("pk", text(pk)), ("load", text("a".repeat(400_000)))])).await;
+        pair.primary
+            .put("music", item([("pk", text(pk)), ("load", text("a".repeat(400_000)))]))
+            .await;
     }
     pair.settle().await;
     for pk in 0..30 {
@@ -216,7 +219,9 @@ async fn neither_throughput_nor_a_quota_refuses_what_the_primary_took() {
     pair.standby.engine.set_growth_limit(std::sync::Arc::new(Unreachable));
     pair.primary.create("music", None).await;
     for pk in 0..10 {
-        pair.primary.put("music", item([("pk", text(pk)), ("load", text("a".repeat(100_000)))])).await;
+        pair.primary
+            .put("music", item([("pk", text(pk)), ("load", text("a".repeat(100_000)))]))
+            .await;
     }
     let billing = Some(Billing::Provisioned(Throughput { reads: 1, writes: 1 }));
     let changes = Changes { billing, ..Changes::default() };
@@ -302,7 +307,10 @@ async fn an_import_follows_and_one_that_a_switchover_cuts_short_is_removed() {
     assert!(engine.end_loading(&whole, true, Batch::default()).await.expect("ended"));
     pair.switch_over().await;
     assert!(matches!(engine.load_items(&half, &[row("c", 3)]).await, Err(Failure::ReadOnly)));
-    assert!(matches!(engine.end_loading(&half, true, Batch::default()).await, Err(Failure::ReadOnly)));
+    assert!(matches!(
+        engine.end_loading(&half, true, Batch::default()).await,
+        Err(Failure::ReadOnly)
+    ));
     assert!(!pair.settle().await);
     pair.check().await;
     for site in [&pair.primary, &pair.standby] {

@@ -125,7 +125,10 @@ async fn run(stores: [Store; 2], seed: u64) {
     }
     for table in TABLES {
         let indexes = pair.primary.describe(table).await.indexes;
-        assert!(pair.standby.describe(table).await.indexes.keys().eq(indexes.keys()), "seed {seed}");
+        assert!(
+            pair.standby.describe(table).await.indexes.keys().eq(indexes.keys()),
+            "seed {seed}"
+        );
     }
 }
 

@@ -148,7 +148,9 @@ impl SiteTables {
             let Some(mut copy) = copy.filter(is_complete) else { return Ok(()) };
             let tables = StoredTable::all(self.kv()).await?;
             let mut renaming = Renaming::default();
-            if copy.stage == CopyStage::Retiring && self.retire(&mut renaming, &tables, &copy).await? {
+            if copy.stage == CopyStage::Retiring
+                && self.retire(&mut renaming, &tables, &copy).await?
+            {
                 copy.stage = CopyStage::Revealing;
             }
             let is_done =
@@ -213,7 +215,12 @@ impl SiteTables {
             let owner = stored.place.owner;
             let mut table = stored.table.marked(Some(SiteMark::ReadOnly));
             if recovery_days.is_some() {
-                set_recovery(&mut table, *recovery_days, stored.revision, self.runtime().clock.now());
+                set_recovery(
+                    &mut table,
+                    *recovery_days,
+                    stored.revision,
+                    self.runtime().clock.now(),
+                );
                 let handle = TableHandle { owner, name: name.clone(), id: table.id };
                 (self.mark_recovery)(&mut renaming.batch, &handle)?;
             }

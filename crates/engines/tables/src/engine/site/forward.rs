@@ -57,7 +57,8 @@ impl CachedTable {
         if !self.table.is_forwarded() {
             return Ok(());
         }
-        let payload = [&request_digest(repeatable.request)[..], repeatable.token.as_bytes()].concat();
+        let payload =
+            [&request_digest(repeatable.request)[..], repeatable.token.as_bytes()].concat();
         self.append_sealed(batch, at, EntryKind::Token, &payload)
     }
 

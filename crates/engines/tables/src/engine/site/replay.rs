@@ -1,5 +1,6 @@
 //! Applies the primary's commits and the pages of a fresh copy. Neither throughput nor a quota refuses them.
 
+use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
@@ -171,9 +172,8 @@ impl SiteTables {
         let entries = || group.iter().flat_map(|unit| unit.entries);
         let mut tables = Tables::new();
         for SiteEntry { header, .. } in entries() {
-            if !tables.contains_key(&table_key(header)) {
-                let known = self.table_of_items(header, copy).await?;
-                tables.insert(table_key(header), known);
+            if let Entry::Vacant(vacant) = tables.entry(table_key(header)) {
+                vacant.insert(self.table_of_items(header, copy).await?);
             }
         }
         let mut writes = Vec::new();
@@ -265,7 +265,8 @@ impl SiteTables {
         known: &CachedTable,
         entry: &SiteEntry,
     ) -> Result<(Key, Vec<u8>), Failure> {
-        let (digest, token) = entry.payload.split_at_checked(DIGEST_BYTES).ok_or(Failure::Damaged)?;
+        let (digest, token) =
+            entry.payload.split_at_checked(DIGEST_BYTES).ok_or(Failure::Damaged)?;
         let now = Quarter::of(self.runtime().clock.now());
         self.inner().forget_transactions(known.place.owner, now).await?;
         let key = transaction::key(known.place.owner, now, known.tenant.partition(0, token));

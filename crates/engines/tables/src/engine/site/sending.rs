@@ -13,7 +13,9 @@ use super::stored::StoredTable;
 use crate::engine::TableHandle;
 use crate::error::{Failure, SiteError};
 use crate::schema::place::{item_at, position_of};
-use crate::schema::site::{CopyCursor, CopyStage, LogPosition, OwnLog, SiteMark, SiteState, TableMode};
+use crate::schema::site::{
+    CopyCursor, CopyStage, LogPosition, OwnLog, SiteMark, SiteState, TableMode,
+};
 use crate::schema::site_log::{self, EntryKind, Header, PolicyChange, SiteEntry};
 use crate::schema::table;
 

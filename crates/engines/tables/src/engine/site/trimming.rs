@@ -63,7 +63,8 @@ impl LogTrimmer {
             Some(log) => log.floor,
             None => newest,
         };
-        let old = (0..Slices::DATA).filter_map(|slice| site_log::between(slice, self.trimmed, floor));
+        let old =
+            (0..Slices::DATA).filter_map(|slice| site_log::between(slice, self.trimmed, floor));
         let removals = old.map(|range| async move { inner.remove_some(&range, None).await });
         let removed = sum_of(join_all(removals).await)?;
         if removed > 0 {
@@ -91,7 +92,8 @@ impl LogTrimmer {
         self.measured.retain(|stretch| stretch.through > log.floor);
         let after = self.measured.back().map_or(log.floor, |stretch| stretch.through);
         let mut bytes = 0;
-        for range in (0..Slices::DATA).filter_map(|slice| site_log::between(slice, after, through)) {
+        for range in (0..Slices::DATA).filter_map(|slice| site_log::between(slice, after, through))
+        {
             let mut entries = Cursor::live(&*inner.config.kv, range).page_entries(usize::MAX);
             while bytes <= self.max_bytes
                 && let Some(entry) = entries.next().await?
@@ -123,7 +125,9 @@ async fn give_up(inner: &Inner, log: OwnLog, floor: Revision) -> Result<(), Site
     let mut next = session.state.clone();
     next.log = Some(OwnLog { floor: floor.max(log.floor), ..log });
     session.store(next).await?;
-    tracing::warn!("the standby is too far behind the tables' log, and will get a fresh copy of them");
+    tracing::warn!(
+        "the standby is too far behind the tables' log, and will get a fresh copy of them"
+    );
     Ok(())
 }
 
