@@ -193,8 +193,12 @@ impl Backlog {
         let mut open = BTreeMap::new();
         for failed in std::mem::take(&mut notes.failed) {
             let Some(name) = VersionName::parse(&failed.name) else { continue };
-            let fault = Some(Fault { cause: failed.cause, is_lasting: true });
-            let slot = OpenSlot { fault, failures: ATTEMPTS_UNREPORTED, ..OpenSlot::new(name, failed.evidence) };
+            let fault = Some(Fault::new(&failed.cause, true));
+            let slot = OpenSlot {
+                fault,
+                failures: ATTEMPTS_UNREPORTED,
+                ..OpenSlot::new(name, failed.evidence)
+            };
             open.insert(SlotId::new(failed.key, name), slot);
         }
         Self { notes, read, open }
@@ -203,7 +207,9 @@ impl Backlog {
     /// Forgets all slots and skips the feed up to `head`, because a comparison of `total` versions takes their place.
     pub(crate) fn begin_copy(&mut self, head: FeedCursor, total: u64) {
         // What the standby has in a slot that never arrived there is still unknown to the primary.
-        if self.notes.unlisted > 0 || self.open.values().any(|slot| slot.evidence != Evidence::Witnessed) {
+        if self.notes.unlisted > 0
+            || self.open.values().any(|slot| slot.evidence != Evidence::Witnessed)
+        {
             self.notes.compared_at_ms = None;
         }
         self.open.clear();
@@ -223,9 +229,18 @@ impl Backlog {
     }
 
     /// Takes the next entry of the feed, which lies before `cursor`.
-    pub(crate) fn take_entry(&mut self, cursor: FeedCursor, key: String, name: VersionName, is_new: bool) {
+    pub(crate) fn take_entry(
+        &mut self,
+        cursor: FeedCursor,
+        key: String,
+        name: VersionName,
+        is_new: bool,
+    ) {
         let evidence = self.evidence();
-        let slot = self.open.entry(SlotId::new(key, name)).or_insert_with(|| OpenSlot::new(name, evidence));
+        let slot = self
+            .open
+            .entry(SlotId::new(key, name))
+            .or_insert_with(|| OpenSlot::new(name, evidence));
         if slot.evidence == Evidence::Unexplained {
             slot.evidence = evidence;
         }
@@ -242,7 +257,13 @@ impl Backlog {
     }
 
     /// Takes a slot in which the sites differed before the feed had reached `head`.
-    pub(crate) fn take_difference(&mut self, key: String, name: VersionName, is_lacking: bool, head: FeedCursor) {
+    pub(crate) fn take_difference(
+        &mut self,
+        key: String,
+        name: VersionName,
+        is_lacking: bool,
+        head: FeedCursor,
+    ) {
         let mut slot = OpenSlot { is_compared: true, ..OpenSlot::new(name, self.evidence()) };
         if is_lacking {
             slot.carriage = Carriage::InCall;
@@ -272,12 +293,16 @@ impl Backlog {
 
     /// Each change up to here is delivered, reported as missing, or left to the comparison.
     pub(crate) fn done(&self) -> FeedCursor {
-        self.fed().filter_map(|slot| slot.since).min_by_key(|since| since.count()).unwrap_or(self.read)
+        self.fed()
+            .filter_map(|slot| slot.since)
+            .min_by_key(|since| since.count())
+            .unwrap_or(self.read)
     }
 
     /// Only counts the lasting failures beyond `most`, so that they cannot fill the window or the notes.
     pub(crate) fn forget_surplus(&mut self, most: usize) {
-        let is_lasting = |slot: &OpenSlot| slot.fault.as_ref().is_some_and(|fault| fault.is_lasting);
+        let is_lasting =
+            |slot: &OpenSlot| slot.fault.as_ref().is_some_and(|fault| fault.is_lasting);
         let mut room = most;
         let notes = &mut self.notes;
         self.open.retain(|_, slot| {
@@ -311,11 +336,16 @@ impl Backlog {
     }
 
     pub(crate) fn failures(&self) -> Option<FailureSummary> {
-        let mut failed = self.open.iter().filter_map(|(id, slot)| Some((id, slot.reported_fault()?)));
+        let mut failed =
+            self.open.iter().filter_map(|(id, slot)| Some((id, slot.reported_fault()?)));
         let first = failed.next();
         let count = self.notes.unlisted + u64::from(first.is_some()) + failed.count() as u64;
         let cause = first.map_or(&self.notes.unlisted_cause, |(_, fault)| &fault.cause).clone();
-        (count > 0).then(|| FailureSummary { count, key: first.map(|(id, _)| id.key.clone()), cause })
+        (count > 0).then(|| FailureSummary {
+            count,
+            key: first.map(|(id, _)| id.key.clone()),
+            cause,
+        })
     }
 
     /// The notes that go with the cursor [`Self::done`].

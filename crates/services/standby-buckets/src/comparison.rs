@@ -23,12 +23,14 @@ pub(crate) async fn compare_page(
     let Some(from) = backlog.notes.comparison.as_ref().and_then(|it| it.position()) else {
         return Ok(());
     };
-    let call = wire::RowsCall { address, from: wire::Position::new(from.clone()), limit: limit as u32 };
+    let call =
+        wire::RowsCall { address, from: wire::Position::new(from.clone()), limit: limit as u32 };
     let theirs = line.call::<wire::RowsReply>(wire::ROWS, call).await?.read()?;
     let ours = line.handles.engine.version_rows(bucket.id, &from, limit).await?;
     let head = Feed(bucket.id.get()).head(&*line.handles.kv).await?;
     let next = ours.next.clone().into_iter().chain(theirs.next.clone()).min();
-    let mut theirs = BTreeMap::from_iter(before(theirs, next.as_ref()).map(|row| (row.position.clone(), row)));
+    let mut theirs =
+        BTreeMap::from_iter(before(theirs, next.as_ref()).map(|row| (row.position.clone(), row)));
     let mut passed = 0;
     let mut has_customer_keys = false;
     for row in before(ours, next.as_ref()) {
@@ -38,7 +40,8 @@ pub(crate) async fn compare_page(
             continue;
         }
         let other = theirs.remove(&row.position);
-        let is_equal = row.digest.is_some() && other.as_ref().is_some_and(|it| it.digest == row.digest);
+        let is_equal =
+            row.digest.is_some() && other.as_ref().is_some_and(|it| it.digest == row.digest);
         if !is_equal {
             backlog.take_difference(row.position.key, row.name, other.is_none(), head);
             if let Some(other) = other {

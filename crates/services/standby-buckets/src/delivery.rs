@@ -65,7 +65,8 @@ impl Delivery<'_> {
         let (mut stores, mut removals): (Vec<_>, Vec<_>) =
             parcels.into_iter().partition(|parcel| parcel.change.version.is_some());
         // Newer versions go first, and removals begin with the oldest, so that no older version shows as current in between.
-        let age = |parcel: &Parcel| Reverse(parcel.change.version.as_ref().map(Version::ordered_id));
+        let age =
+            |parcel: &Parcel| Reverse(parcel.change.version.as_ref().map(Version::ordered_id));
         stores.sort_by(|one, other| (&one.id.key, age(one)).cmp(&(&other.id.key, age(other))));
         self.send(stores, backlog).await?;
         self.hold_removals(&mut removals, backlog);
@@ -78,10 +79,15 @@ impl Delivery<'_> {
     async fn export_due(&self, backlog: &mut Backlog) -> Vec<Parcel> {
         let handles = &self.line.handles;
         let now = handles.now();
-        let mut due = Vec::from_iter(backlog.open.iter().filter(|(_, slot)| backlog.is_due(slot, now)));
+        let mut due =
+            Vec::from_iter(backlog.open.iter().filter(|(_, slot)| backlog.is_due(slot, now)));
         due.sort_by_key(|(_, slot)| slot.since.map_or(u64::MAX, |since| since.count()));
-        let reads = due.into_iter().take(2 * self.window).map(|(id, slot)| self.export(id.clone(), slot.clone()));
-        let exported: Vec<_> = stream::iter(Vec::from_iter(reads)).buffered(READS_AT_ONCE).collect().await;
+        let reads = due
+            .into_iter()
+            .take(2 * self.window)
+            .map(|(id, slot)| self.export(id.clone(), slot.clone()));
+        let exported: Vec<_> =
+            stream::iter(Vec::from_iter(reads)).buffered(READS_AT_ONCE).collect().await;
         let mut parcels = Vec::new();
         let mut bytes = 0;
         for (id, parcel) in exported {
@@ -104,18 +110,21 @@ impl Delivery<'_> {
     async fn export(&self, id: SlotId, slot: OpenSlot) -> (SlotId, Result<Parcel, Fault>) {
         let parcel = async {
             let key = wire::object_key(&id.key)?;
-            let found = self.line.handles.engine.export_slot(self.bucket.id, &id.key, slot.name).await?;
+            let found =
+                self.line.handles.engine.export_slot(self.bucket.id, &id.key, slot.name).await?;
             let is_withheld = matches!(found, ExportedSlot::Withheld);
             let version = match found {
                 ExportedSlot::Version(version) => Some(*version),
                 ExportedSlot::Empty | ExportedSlot::Withheld => None,
             };
-            let carries = self.len_in_call(version.as_ref()).filter(|_| slot.carriage == Carriage::InCall);
+            let carries =
+                self.len_in_call(version.as_ref()).filter(|_| slot.carriage == Carriage::InCall);
             let source = match slot.carriage {
                 Carriage::Staged(stage) => Some(BodySource::Stage(stage)),
                 _ => None,
             };
-            let change = SlotChange { key, name: slot.name, version, source, evidence: slot.evidence };
+            let change =
+                SlotChange { key, name: slot.name, version, source, evidence: slot.evidence };
             Ok(Parcel { id: id.clone(), change, carries, is_withheld })
         };
         let parcel = parcel.await;
@@ -137,10 +146,13 @@ impl Delivery<'_> {
             return;
         }
         let earlier = backlog.fed().filter(|slot| slot.empty_since.is_none());
-        let Some(first) = earlier.filter_map(|slot| Some(slot.since?.count())).min() else { return };
+        let Some(first) = earlier.filter_map(|slot| Some(slot.since?.count())).min() else {
+            return;
+        };
         removals.retain(|parcel| {
             let Some(slot) = backlog.open.get_mut(&parcel.id) else { return false };
-            let waits = slot.latest > first && slot.empty_since.is_some_and(|at| now < at + REMOVAL_WAIT);
+            let waits =
+                slot.latest > first && slot.empty_since.is_some_and(|at| now < at + REMOVAL_WAIT);
             if waits {
                 slot.due_at = now + handles.tuning.first_pause;
             }
@@ -154,7 +166,10 @@ impl Delivery<'_> {
         let mut bytes = 0;
         for parcel in parcels {
             let len = parcel.carries.unwrap_or(0);
-            match calls.last_mut().filter(|call| call.len() < CALL_SLOTS_MAX && bytes + len <= CALL_BYTES) {
+            match calls
+                .last_mut()
+                .filter(|call| call.len() < CALL_SLOTS_MAX && bytes + len <= CALL_BYTES)
+            {
                 Some(call) => call.push(parcel),
                 None => {
                     calls.push(vec![parcel]);
@@ -167,7 +182,9 @@ impl Delivery<'_> {
         let mut result = Ok(());
         for answers in futures::future::join_all(calls).await {
             match answers {
-                Ok(answers) => answers.into_iter().for_each(|(id, answer)| self.settle(backlog, &id, answer)),
+                Ok(answers) => {
+                    answers.into_iter().for_each(|(id, answer)| self.settle(backlog, &id, answer))
+                }
                 Err(fault) => result = result.and(Err(fault)),
             }
         }
@@ -216,7 +233,10 @@ impl Delivery<'_> {
         }
         for ((id, carriage), reply) in sent.into_iter().zip(reply.slots) {
             let answer = match reply.failure {
-                Some(cause) => Answer::Failed(Fault::new(&format!("at the standby: {cause}"), reply.is_lasting)),
+                Some(cause) => Answer::Failed(Fault::new(
+                    &format!("at the standby: {cause}"),
+                    reply.is_lasting,
+                )),
                 None if reply.is_done => Answer::Done,
                 None => Answer::Needs(carriage),
             };
@@ -231,14 +251,15 @@ impl Delivery<'_> {
             return (parcel, Ok(()));
         };
         let engine = &self.line.handles.engine;
-        let loading = match engine.export_range(self.bucket.id, &parcel.id.key, version, 0..len).await {
-            Ok(Some(bytes)) => {
-                parcel.change.source = Some(BodySource::Bytes(bytes));
-                Ok(())
-            }
-            Ok(None) => Err(Answer::Replaced),
-            Err(failure) => Err(Answer::Failed(failure.into())),
-        };
+        let loading =
+            match engine.export_range(self.bucket.id, &parcel.id.key, version, 0..len).await {
+                Ok(Some(bytes)) => {
+                    parcel.change.source = Some(BodySource::Bytes(bytes));
+                    Ok(())
+                }
+                Ok(None) => Err(Answer::Replaced),
+                Err(failure) => Err(Answer::Failed(failure.into())),
+            };
         (parcel, loading)
     }
 }

@@ -14,15 +14,24 @@ pub(crate) struct Fault {
     /// Set if it concerns this version alone, and may last until a person acts. Any other fault holds back the time up to
     /// which the standby counts as complete.
     pub(crate) is_lasting: bool,
+    /// Set if a call has not reached the standby's part, or its reply was lost.
+    pub(crate) is_of_line: bool,
 }
 
 impl Fault {
     pub(crate) fn new(cause: &impl ToString, is_lasting: bool) -> Self {
-        Self { cause: cause.to_string().chars().take(CAUSE_MAX_CHARS).collect(), is_lasting }
+        Self {
+            cause: cause.to_string().chars().take(CAUSE_MAX_CHARS).collect(),
+            is_lasting,
+            is_of_line: false,
+        }
     }
 
     fn of_kind(cause: &impl ToString, kind: ErrorKind) -> Self {
-        Self::new(cause, !matches!(kind, ErrorKind::Unavailable | ErrorKind::Full | ErrorKind::Unknown))
+        Self::new(
+            cause,
+            !matches!(kind, ErrorKind::Unavailable | ErrorKind::Full | ErrorKind::Unknown),
+        )
     }
 }
 
@@ -51,7 +60,8 @@ impl From<KvError> for Fault {
 
 impl From<LinkError> for Fault {
     fn from(error: LinkError) -> Self {
-        Self::of_kind(&error, error.kind())
+        let is_of_line = !matches!(error, LinkError::Part(_));
+        Self { is_of_line, ..Self::of_kind(&error, error.kind()) }
     }
 }
 

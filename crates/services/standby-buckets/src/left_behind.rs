@@ -17,9 +17,12 @@ pub(crate) async fn left_behind(engine: &Engine, kv: &dyn Kv) -> Result<Vec<Shor
     let buckets = engine.survey_buckets().await?.buckets;
     let uploads = engine.count_uploads(&buckets).await?;
     let inventories = buckets_with_inventories(kv).await?;
-    let those = |has: &dyn Fn(&SiteBucket) -> bool| Vec::from_iter(buckets.iter().filter(|it| has(it)));
-    let with_uploads = buckets.iter().zip(&uploads).filter(|(_, count)| **count > 0).map(|(it, _)| it);
-    let open_uploads = shortfall("open uploads", with_uploads.collect(), "only completed objects are sent");
+    let those =
+        |has: &dyn Fn(&SiteBucket) -> bool| Vec::from_iter(buckets.iter().filter(|it| has(it)));
+    let with_uploads =
+        buckets.iter().zip(&uploads).filter(|(_, count)| **count > 0).map(|(it, _)| it);
+    let open_uploads =
+        shortfall("open uploads", with_uploads.collect(), "only completed objects are sent");
     let all = [
         shortfall(
             "SSE-C objects",
@@ -28,19 +31,28 @@ pub(crate) async fn left_behind(engine: &Engine, kv: &dyn Kv) -> Result<Vec<Shor
         ),
         open_uploads.map(|it| Shortfall { count: Some(uploads.iter().sum()), ..it }),
         shortfall("snapshots", those(&|it| it.flags.newest_snapshot > 0), "each site has its own"),
-        shortfall("unfinished forks", those(&|it| it.flags.is_filling), "a fork is sent once it is complete"),
+        shortfall(
+            "unfinished forks",
+            those(&|it| it.flags.is_filling),
+            "a fork is sent once it is complete",
+        ),
         shortfall(
             "replication rules",
             those(&|it| it.flags.settings.contains(BucketSetting::Replication)),
             "each site has its own links to other servers",
         ),
-        shortfall("inventories", those(&|it| inventories.contains(&it.id)), "each site has its own"),
+        shortfall(
+            "inventories",
+            those(&|it| inventories.contains(&it.id)),
+            "each site has its own",
+        ),
     ];
     Ok(all.into_iter().flatten().collect())
 }
 
 fn shortfall(what: &str, buckets: Vec<&SiteBucket>, cause: &str) -> Option<Shortfall> {
-    let names = Vec::from_iter(buckets.iter().take(NAMES_MAX).map(|it| it.name.as_str())).join(", ");
+    let names =
+        Vec::from_iter(buckets.iter().take(NAMES_MAX).map(|it| it.name.as_str())).join(", ");
     let place = match buckets.len() {
         0 => return None,
         1 => format!("bucket {names}"),
@@ -57,7 +69,12 @@ async fn buckets_with_inventories(kv: &dyn Kv) -> Result<BTreeSet<BucketId>, KvE
     let mut buckets = BTreeSet::new();
     for record in records.next_some(INVENTORIES_MAX).await? {
         let path = record.key.as_bytes().strip_prefix(prefix.as_bytes()).unwrap_or_default();
-        buckets.extend(String::from_utf8_lossy(path).split('/').next().and_then(|id| id.parse::<BucketId>().ok()));
+        buckets.extend(
+            String::from_utf8_lossy(path)
+                .split('/')
+                .next()
+                .and_then(|id| id.parse::<BucketId>().ok()),
+        );
     }
     Ok(buckets)
 }

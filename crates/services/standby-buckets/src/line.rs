@@ -72,7 +72,11 @@ impl Handles {
 
 impl Line {
     /// Waits until a call may read and carry `len_bytes`.
-    pub(crate) async fn reserve(&self, budget: Budget, len_bytes: u64) -> Option<SemaphorePermit<'_>> {
+    pub(crate) async fn reserve(
+        &self,
+        budget: Budget,
+        len_bytes: u64,
+    ) -> Option<SemaphorePermit<'_>> {
         let handles = &*self.handles;
         let kib = u32::try_from(len_bytes >> 10).unwrap_or(BUDGET_KIB).max(CALL_MIN_KIB);
         let kib = kib.saturating_mul(handles.strain.load(Ordering::Relaxed)).min(BUDGET_KIB);
@@ -84,7 +88,11 @@ impl Line {
         semaphore.acquire_many(kib).await.ok()
     }
 
-    pub(crate) async fn call<R: Message + Default>(&self, name: &str, call: impl Message) -> Result<R, LinkError> {
+    pub(crate) async fn call<R: Message + Default>(
+        &self,
+        name: &str,
+        call: impl Message,
+    ) -> Result<R, LinkError> {
         let body = wire::encode(&call);
         drop(call);
         let began = self.handles.now();

@@ -55,7 +55,9 @@ impl BucketsPart {
 
     async fn find_kept(&self, kept: &Kept) -> Result<KeptBucket, PartError> {
         let all = self.handles.engine.kept_buckets().await?;
-        all.into_iter().find(|it| id_of(it) == kept.id).ok_or_else(|| part_error(SiteError::NotKept))
+        all.into_iter()
+            .find(|it| id_of(it) == kept.id)
+            .ok_or_else(|| part_error(SiteError::NotKept))
     }
 }
 
@@ -95,7 +97,8 @@ impl SitePart for BucketsPart {
         };
         // After a switchover both sites are equal. After a promotion the copy rises, which voids these notes.
         let in_step = Notes { compared_at_ms: Some(runtime.clock.now()), ..Notes::new(site) };
-        let in_step = serde_json::to_value(in_step).map_err(|it| PartError::new(ErrorKind::Internal, it))?;
+        let in_step =
+            serde_json::to_value(in_step).map_err(|it| PartError::new(ErrorKind::Internal, it))?;
         engine.mark_buckets(mark, site, &in_step).await.map_err(part_error)?;
         if matches!(mode, PartMode::Alone | PartMode::Following)
             && let Ok(mut sender) = self.sender.try_lock()
@@ -114,11 +117,20 @@ impl SitePart for BucketsPart {
     async fn send(&self, link: &SiteLink, site: &SiteRecord) -> Result<SendProgress, PartError> {
         let mut sender = self.sender.lock().await;
         sender.take_if(|sender| !sender.serves(site));
-        let line = Line { handles: self.handles.clone(), link: link.clone(), site: Arc::new(site.clone()) };
+        let line = Line {
+            handles: self.handles.clone(),
+            link: link.clone(),
+            site: Arc::new(site.clone()),
+        };
         sender.get_or_insert_with(|| Sender::new(site.clone())).step(&line).await
     }
 
-    async fn receive(&self, site: &SiteRecord, call: &str, body: Bytes) -> Result<Bytes, PartError> {
+    async fn receive(
+        &self,
+        site: &SiteRecord,
+        call: &str,
+        body: Bytes,
+    ) -> Result<Bytes, PartError> {
         self.receiver.receive(site, call, body).await
     }
 
@@ -138,8 +150,11 @@ impl SitePart for BucketsPart {
         // Collected removals come back with their deleted bucket, or expire. Without a pair nothing expires, so an operator
         // must see those that no deleted bucket takes along.
         let is_listed = |kept: &&KeptBucket| {
-            let takes_it = |it: &KeptBucket| it.source == kept.source && it.cause == KeepingCause::Deleted;
-            kept.cause != KeepingCause::Removed || kept.shown_as.is_some() || !(is_paired || all.iter().any(takes_it))
+            let takes_it =
+                |it: &KeptBucket| it.source == kept.source && it.cause == KeepingCause::Deleted;
+            kept.cause != KeepingCause::Removed
+                || kept.shown_as.is_some()
+                || !(is_paired || all.iter().any(takes_it))
         };
         Ok(all.iter().filter(is_listed).map(shown).collect())
     }
@@ -162,8 +177,13 @@ impl SitePart for BucketsPart {
     }
 
     async fn recover(&self, kept: &Kept, name: &str) -> Result<(), PartError> {
-        let name = BucketName::new(name).map_err(|error| PartError::new(ErrorKind::Invalid, error))?;
-        self.handles.engine.recover_bucket(&self.find_kept(kept).await?, &name).await.map_err(part_error)
+        let name =
+            BucketName::new(name).map_err(|error| PartError::new(ErrorKind::Invalid, error))?;
+        self.handles
+            .engine
+            .recover_bucket(&self.find_kept(kept).await?, &name)
+            .await
+            .map_err(part_error)
     }
 
     async fn discard(&self, kept: &Kept) -> Result<(), PartError> {

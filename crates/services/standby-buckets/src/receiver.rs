@@ -28,7 +28,12 @@ impl Receiver {
         Self { engine, joins: Default::default() }
     }
 
-    pub(crate) async fn receive(&self, site: &SiteRecord, call: &str, body: Bytes) -> Result<Bytes, PartError> {
+    pub(crate) async fn receive(
+        &self,
+        site: &SiteRecord,
+        call: &str,
+        body: Bytes,
+    ) -> Result<Bytes, PartError> {
         Ok(match call {
             wire::LIST => encode(&self.list(site).await?),
             wire::DROP => encode(&self.drop_bucket(site, decode(body)?).await?),
@@ -55,47 +60,74 @@ impl Receiver {
         Ok(wire::ListReply { ticket: followed.ticket.0, buckets: buckets.collect() })
     }
 
-    async fn drop_bucket(&self, site: &SiteRecord, address: wire::Address) -> Result<(), PartError> {
+    async fn drop_bucket(
+        &self,
+        site: &SiteRecord,
+        address: wire::Address,
+    ) -> Result<(), PartError> {
         let address = address.read()?;
         self.engine.drop_followed(site, &address.name, address.identity).await.map_err(part_error)
     }
 
-    async fn describe(&self, site: &SiteRecord, call: wire::DescribeCall) -> Result<wire::DescribeReply, PartError> {
+    async fn describe(
+        &self,
+        site: &SiteRecord,
+        call: wire::DescribeCall,
+    ) -> Result<wire::DescribeReply, PartError> {
         let address = call.address.read()?;
         let as_of = address.as_of.ok_or_else(|| wire::malformed("revision"))?;
         let ticket = Revision(call.ticket);
         let sent = call.read()?;
         match self.engine.follow_bucket(site, address.identity, as_of, ticket, &sent).await {
-            Ok(id) => Ok(wire::DescribeReply { is_ticket_stale: false, created_as: id.map(|id| id.get()) }),
-            Err(SiteError::StaleTicket) => Ok(wire::DescribeReply { is_ticket_stale: true, created_as: None }),
+            Ok(id) => Ok(wire::DescribeReply {
+                is_ticket_stale: false,
+                created_as: id.map(|id| id.get()),
+            }),
+            Err(SiteError::StaleTicket) => {
+                Ok(wire::DescribeReply { is_ticket_stale: true, created_as: None })
+            }
             Err(error) => Err(part_error(error)),
         }
     }
 
     /// It takes a place in the order of calls, so that no earlier call changes what the sender has found equal.
-    async fn rows(&self, site: &SiteRecord, call: wire::RowsCall) -> Result<wire::RowsReply, PartError> {
+    async fn rows(
+        &self,
+        site: &SiteRecord,
+        call: wire::RowsCall,
+    ) -> Result<wire::RowsReply, PartError> {
         let copy = self.open(site, call.address.read_ordered()?).await?;
         let limit = (call.limit as usize).min(limits::LIST_PAGE_MAX_KEYS);
         Ok(wire::RowsReply::new(copy.rows(&call.from.read()?, limit).await.map_err(part_error)?))
     }
 
-    async fn apply(&self, site: &SiteRecord, call: wire::ApplyCall) -> Result<wire::ApplyReply, PartError> {
+    async fn apply(
+        &self,
+        site: &SiteRecord,
+        call: wire::ApplyCall,
+    ) -> Result<wire::ApplyReply, PartError> {
         let copy = self.open(site, call.address.read_ordered()?).await?;
         let keys = call.slots.chunk_by(|one, other| one.key == other.key);
-        let keys = Vec::from_iter(keys.enumerate().map(|(at, slots)| apply_in_order(&copy, at, slots)));
+        let keys =
+            Vec::from_iter(keys.enumerate().map(|(at, slots)| apply_in_order(&copy, at, slots)));
         let mut replies: Vec<_> = stream::iter(keys).buffer_unordered(KEYS_AT_ONCE).collect().await;
         replies.sort_by_key(|(at, _)| *at);
         Ok(wire::ApplyReply { slots: replies.into_iter().flat_map(|(_, slots)| slots).collect() })
     }
 
-    async fn stage(&self, site: &SiteRecord, call: wire::StageCall) -> Result<wire::StageReply, PartError> {
+    async fn stage(
+        &self,
+        site: &SiteRecord,
+        call: wire::StageCall,
+    ) -> Result<wire::StageReply, PartError> {
         let copy = self.open(site, call.address.read()?).await?;
         let name = match call.piece.try_into().map_err(|_| wire::malformed("number of a part"))? {
             0 => StageName::Pieces,
             number => StageName::Chunks { number, chunk_len: call.chunk_len },
         };
         let key = wire::object_key(&call.key)?;
-        let stage = copy.open_stage(&key, &wire::record(&call.version)?, name).await.map_err(part_error)?;
+        let stage =
+            copy.open_stage(&key, &wire::record(&call.version)?, name).await.map_err(part_error)?;
         let present = stage.present.into_iter().map(u32::from).collect();
         Ok(wire::StageReply { id: stage.id.to_bytes().into(), present })
     }
@@ -124,12 +156,18 @@ impl Receiver {
     }
 }
 
-async fn apply_in_order(copy: &BucketCopy, at: usize, slots: &[wire::Slot]) -> (usize, Vec<wire::SlotReply>) {
+async fn apply_in_order(
+    copy: &BucketCopy,
+    at: usize,
+    slots: &[wire::Slot],
+) -> (usize, Vec<wire::SlotReply>) {
     let mut replies = Vec::with_capacity(slots.len());
     for slot in slots {
         replies.push(match apply_one(copy, slot).await {
-            Ok(outcome) => wire::SlotReply { is_done: outcome == SlotOutcome::Done, ..Default::default() },
-            Err(Fault { cause, is_lasting }) => {
+            Ok(outcome) => {
+                wire::SlotReply { is_done: outcome == SlotOutcome::Done, ..Default::default() }
+            }
+            Err(Fault { cause, is_lasting, .. }) => {
                 wire::SlotReply { is_done: false, failure: Some(cause), is_lasting }
             }
         });

@@ -106,7 +106,11 @@ impl BucketSender {
 
     /// Takes a survey's result, and the transfers that have ended.
     pub(crate) fn observe(&mut self, handles: &Handles, bucket: &SiteBucket, at: Duration) {
-        let sighting = Sighting { at, entries: bucket.head.count(), settings_revision: bucket.settings_revision };
+        let sighting = Sighting {
+            at,
+            entries: bucket.head.count(),
+            settings_revision: bucket.settings_revision,
+        };
         let is_same = |last: &Sighting| {
             last.entries == sighting.entries && last.settings_revision == sighting.settings_revision
         };
@@ -126,7 +130,10 @@ impl BucketSender {
         }
         let Some(backlog) = &self.backlog else { return true };
         let window = self.window;
-        let is_queued = backlog.open.values().any(|slot| slot.carriage == Carriage::Queued && slot.due_at <= now);
+        let is_queued = backlog
+            .open
+            .values()
+            .any(|slot| slot.carriage == Carriage::Queued && slot.due_at <= now);
         self.must_describe
             || bucket.settings_revision > backlog.notes.described
             || (bucket.head.entries_since(backlog.read) > 0 && backlog.fed().count() < window)
@@ -142,18 +149,24 @@ impl BucketSender {
         self.window = order.window;
         let result = Box::pin(self.round(order)).await;
         self.rests_until = handles.now();
-        self.fault = result.err();
-        match &self.fault {
-            None => self.failures = 0,
-            Some(fault) => {
+        self.fault = None;
+        match result {
+            Ok(()) => self.failures = 0,
+            Err(fault) => {
                 self.failures = self.failures.saturating_add(1);
                 self.rests_until += handles.tuning.pause_after(self.failures, false);
+                if self.failures == ROUNDS_UNREPORTED {
+                    tracing::warn!(
+                        bucket = order.bucket.name.as_str(),
+                        cause = fault.cause,
+                        "changes do not reach the standby; they are retried"
+                    );
+                }
+                // The pair itself reports a line that is down. One that carries descriptions and no objects is news.
+                let is_line_down = fault.is_of_line && self.must_describe;
+                self.fault = (!is_line_down).then_some(fault);
                 // The standby may have lost the bucket.
                 self.must_describe = true;
-                if self.failures == ROUNDS_UNREPORTED {
-                    let bucket = order.bucket.name.as_str();
-                    tracing::warn!(bucket, cause = fault.cause, "changes do not reach the standby; they are retried");
-                }
             }
         }
         self.update_report(&order.bucket);
@@ -166,7 +179,8 @@ impl BucketSender {
             Some(backlog) => backlog,
             None => {
                 let backlog = load(order).await?;
-                self.saved = (!backlog.is_copying()).then(|| (backlog.read.count(), backlog.stored_notes()));
+                self.saved =
+                    (!backlog.is_copying()).then(|| (backlog.read.count(), backlog.stored_notes()));
                 self.backlog.insert(backlog)
             }
         };
@@ -206,7 +220,9 @@ impl BucketSender {
             has_customer_keys = comparison.has_customer_keys;
         }
         let ended = backlog.end_comparison(handles.runtime.clock.now());
-        if (has_customer_keys || ended.is_some()) && has_customer_keys != bucket.flags.site.has_customer_keys {
+        if (has_customer_keys || ended.is_some())
+            && has_customer_keys != bucket.flags.site.has_customer_keys
+        {
             handles.engine.note_customer_keys(bucket.id, has_customer_keys).await?;
         }
         self.start_transfers(order);
@@ -216,11 +232,18 @@ impl BucketSender {
     fn start_transfers(&mut self, order: &RoundOrder) {
         let Some(backlog) = &mut self.backlog else { return };
         let now = order.line.handles.now();
-        let queued = backlog.open.iter_mut().filter(|(_, it)| it.carriage == Carriage::Queued && it.due_at <= now);
+        let queued = backlog
+            .open
+            .iter_mut()
+            .filter(|(_, it)| it.carriage == Carriage::Queued && it.due_at <= now);
         let mut queued = Vec::from_iter(queued);
         // One that has had a slice goes behind those that have waited.
-        queued.sort_by_key(|(_, slot)| (slot.due_at, slot.since.map_or(u64::MAX, |since| since.count())));
-        for (id, slot) in queued.into_iter().take(TRANSFERS_AT_ONCE.saturating_sub(self.transfers.len())) {
+        queued.sort_by_key(|(_, slot)| {
+            (slot.due_at, slot.since.map_or(u64::MAX, |since| since.count()))
+        });
+        for (id, slot) in
+            queued.into_iter().take(TRANSFERS_AT_ONCE.saturating_sub(self.transfers.len()))
+        {
             slot.carriage = Carriage::Running;
             let id = id.clone();
             let transfer = Transfer {
@@ -242,7 +265,9 @@ impl BucketSender {
                 continue;
             };
             let slot = self.backlog.as_mut().and_then(|backlog| backlog.open.get_mut(&id));
-            let Some(slot) = slot.filter(|slot| slot.carriage == Carriage::Running) else { continue };
+            let Some(slot) = slot.filter(|slot| slot.carriage == Carriage::Running) else {
+                continue;
+            };
             slot.due_at = handles.now();
             if end.is_ok() {
                 slot.note_progress();
@@ -261,21 +286,27 @@ impl BucketSender {
 
     /// The notes to store, if the progress has changed and the pause is over.
     fn unsaved(&self, handles: &Handles) -> Option<Notes> {
-        let backlog = self.backlog.as_ref().filter(|_| handles.now() >= self.saved_at + handles.tuning.save_pause)?;
+        let backlog = self
+            .backlog
+            .as_ref()
+            .filter(|_| handles.now() >= self.saved_at + handles.tuning.save_pause)?;
         let notes = backlog.stored_notes();
-        let is_saved = self.saved.as_ref().is_some_and(|it| it.0 == backlog.done().count() && it.1 == notes);
+        let is_saved =
+            self.saved.as_ref().is_some_and(|it| it.0 == backlog.done().count() && it.1 == notes);
         (!is_saved).then_some(notes)
     }
 
     async fn save(&mut self, order: &RoundOrder) -> Result<(), Fault> {
         let Handles { engine, kv, .. } = &*order.line.handles;
-        let Some((notes, backlog)) = self.unsaved(&order.line.handles).zip(self.backlog.as_ref()) else {
+        let Some((notes, backlog)) = self.unsaved(&order.line.handles).zip(self.backlog.as_ref())
+        else {
             return Ok(());
         };
         let cursor = backlog.done();
         let value = serde_json::to_value(&notes).map_err(|error| Fault::new(&error, false))?;
         let feed = feed_of(order.bucket.id);
-        let planned = feed.plan_pull_progress(&**kv, SITE_CONSUMERS, STANDBY_CONSUMER, cursor, value).await?;
+        let planned =
+            feed.plan_pull_progress(&**kv, SITE_CONSUMERS, STANDBY_CONSUMER, cursor, value).await?;
         self.saved_at = order.line.handles.now();
         if let Some(batch) = planned
             && kv::commit_known(&**kv, engine.next_batch_id(), batch).await?.is_none()
@@ -291,11 +322,17 @@ impl BucketSender {
         report.missing.clear();
         if let Some(fault) = self.fault.as_ref().filter(|_| self.failures >= ROUNDS_UNREPORTED) {
             let place = format!("bucket {}", bucket.name);
-            report.missing.push(Shortfall { what: "changes".to_owned(), place, count: None, cause: fault.cause.clone() });
+            report.missing.push(Shortfall {
+                what: "changes".to_owned(),
+                place,
+                count: None,
+                cause: fault.cause.clone(),
+            });
         }
         let Some(backlog) = &self.backlog else { return };
         if let Some(failures) = backlog.failures() {
-            let example = failures.key.map(|key| format!(", such as the key {key:?}")).unwrap_or_default();
+            let example =
+                failures.key.map(|key| format!(", such as the key {key:?}")).unwrap_or_default();
             report.missing.push(Shortfall {
                 what: "versions of objects".to_owned(),
                 place: format!("bucket {}{example}", bucket.name),
@@ -313,8 +350,11 @@ impl BucketSender {
             _ => report.copied = report.to_copy,
         }
         let done = backlog.done().count();
-        let is_reached = |it: &Sighting| it.entries <= done && it.settings_revision <= backlog.notes.described;
-        while let Some(reached) = self.sightings.front().filter(|it| is_reached(it) && !self.must_describe) {
+        let is_reached =
+            |it: &Sighting| it.entries <= done && it.settings_revision <= backlog.notes.described;
+        while let Some(reached) =
+            self.sightings.front().filter(|it| is_reached(it) && !self.must_describe)
+        {
             report.complete_at = Some(reached.at);
             self.sightings.pop_front();
         }
@@ -378,9 +418,11 @@ async fn describe(order: &RoundOrder, backlog: &mut Backlog) -> Result<bool, Fau
 
 fn is_comparison_due(backlog: &Backlog, handles: &Handles) -> bool {
     let Notes { compared_at_ms, comparison, unlisted, .. } = &backlog.notes;
-    let pause = if *unlisted > 0 { handles.tuning.repair_pause } else { handles.tuning.comparison_pause };
+    let pause =
+        if *unlisted > 0 { handles.tuning.repair_pause } else { handles.tuning.comparison_pause };
     // An end in the far future is that of a wrong clock, and delays nothing.
-    let age = |at: types::UnixMillis| Duration::from_millis(handles.runtime.clock.now().0.abs_diff(at.0));
+    let age =
+        |at: types::UnixMillis| Duration::from_millis(handles.runtime.clock.now().0.abs_diff(at.0));
     comparison.is_none() && compared_at_ms.is_some_and(|at| age(at) >= pause)
 }
 
@@ -398,7 +440,8 @@ async fn read_feed(order: &RoundOrder, backlog: &mut Backlog) -> Result<bool, Fa
     if limit == 0 {
         return Ok(true);
     }
-    let pulled = feed_of(order.bucket.id).pull(&*order.line.handles.kv, backlog.read, limit).await?;
+    let pulled =
+        feed_of(order.bucket.id).pull(&*order.line.handles.kv, backlog.read, limit).await?;
     let Some(entries) = pulled else { return Ok(false) };
     for entry in entries {
         let Ok(change) = ObjectChange::decode(&entry.payload) else {

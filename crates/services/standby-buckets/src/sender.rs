@@ -13,7 +13,7 @@ use tenancy::site::SiteRecord;
 use tokio::task::JoinSet;
 use types::{BucketId, BucketName, ErrorKind, Revision};
 
-use crate::fault::part_error;
+use crate::fault::{Fault, part_error};
 use crate::line::Line;
 use crate::round::{BucketReport, BucketSender, RoundOrder};
 use crate::wire;
@@ -52,7 +52,7 @@ struct Listing {
     /// The names that were unreadable here at that time.
     damaged: BTreeSet<BucketName>,
     /// Its buckets that the primary lacks, each with the cause of the last failure to drop it.
-    surplus: Vec<(wire::Address, Option<String>)>,
+    surplus: Vec<(wire::Address, Option<Fault>)>,
 }
 
 enum Tracked {
@@ -124,11 +124,13 @@ impl Sender {
         let kv = &line.handles.kv;
         // A sliced store must commit to tell its revision.
         let revision = if kv.is_sliced() { None } else { Some(kv.revision().await?) };
-        if let Some((_, survey)) = self.survey.as_ref().filter(|(read, _)| Some(*read) == revision) {
+        if let Some((_, survey)) = self.survey.as_ref().filter(|(read, _)| Some(*read) == revision)
+        {
             return Ok(survey.clone());
         }
         let survey = Arc::new(line.handles.engine.survey_buckets().await.map_err(part_error)?);
-        let records = |it: &SiteBucket| matches!(it.flags.site.mark, SiteMark::Leading | SiteMark::Frozen);
+        let records =
+            |it: &SiteBucket| matches!(it.flags.site.mark, SiteMark::Leading | SiteMark::Frozen);
         if !survey.buckets.iter().filter(|it| it.flags.site.mark != SiteMark::Aside).all(records) {
             return Err(part_error(SiteError::RoleChanged));
         }
@@ -137,9 +139,12 @@ impl Sender {
     }
 
     fn is_listing_stale(&self, survey: &BucketSurvey, now: Duration) -> bool {
-        let still_there = survey.buckets.iter().filter(|it| self.buckets.contains_key(&it.id)).count();
+        let still_there =
+            survey.buckets.iter().filter(|it| self.buckets.contains_key(&it.id)).count();
         self.listing.as_ref().is_none_or(|listing| {
-            still_there < self.buckets.len() || listing.damaged != survey.damaged || now > listing.at + LISTING_PAUSE
+            still_there < self.buckets.len()
+                || listing.damaged != survey.damaged
+                || now > listing.at + LISTING_PAUSE
         })
     }
 
@@ -149,8 +154,10 @@ impl Sender {
         let ours = BTreeSet::from_iter(survey.buckets.iter().map(|bucket| bucket.identity().get()));
         let identities = reply.buckets.iter().map(|bucket| bucket.identity).collect();
         // What cannot be read here is unknown, and not deleted.
-        let is_damaged = |it: &wire::Address| survey.damaged.iter().any(|name| name.as_str() == it.name);
-        let surplus = reply.buckets.into_iter().filter(|it| !ours.contains(&it.identity) && !is_damaged(it));
+        let is_damaged =
+            |it: &wire::Address| survey.damaged.iter().any(|name| name.as_str() == it.name);
+        let surplus =
+            reply.buckets.into_iter().filter(|it| !ours.contains(&it.identity) && !is_damaged(it));
         self.listing = Some(Listing {
             ticket: reply.ticket,
             at,
@@ -162,7 +169,8 @@ impl Sender {
 
     fn track(&mut self, bucket: &SiteBucket) -> &mut Tracked {
         let identity = bucket.identity().get();
-        let is_at_standby = self.listing.as_ref().is_some_and(|it| it.identities.contains(&identity));
+        let is_at_standby =
+            self.listing.as_ref().is_some_and(|it| it.identities.contains(&identity));
         let absent_at = self.surveyed_at.filter(|_| !is_at_standby);
         let new = || Tracked::Idle(Box::new(BucketSender::new(is_at_standby, absent_at)));
         self.buckets.entry(bucket.id).or_insert_with(new)
@@ -215,11 +223,12 @@ impl Sender {
     async fn drop_surplus(&mut self, line: &Line, at: Duration) {
         let Some(listing) = &mut self.listing else { return };
         let calls = listing.surplus.iter().take(DROPS_PER_STEP);
-        let calls = Vec::from_iter(calls.map(|(address, _)| line.call::<()>(wire::DROP, address.clone())));
+        let calls =
+            Vec::from_iter(calls.map(|(address, _)| line.call::<()>(wire::DROP, address.clone())));
         let results: Vec<_> = stream::iter(calls).buffered(DROPS_PER_STEP).collect().await;
         let tried = Vec::from_iter(listing.surplus.drain(..results.len()));
         for ((address, _), result) in tried.into_iter().zip(results) {
-            listing.surplus.extend(result.err().map(|error| (address, Some(error.to_string()))));
+            listing.surplus.extend(result.err().map(|error| (address, Some(error.into()))));
         }
         if listing.surplus.is_empty() {
             self.pruned_at = Some(at);
@@ -229,7 +238,8 @@ impl Sender {
     fn progress(&self, line: &Line, survey: &BucketSurvey) -> SendProgress {
         let reports = || self.buckets.values().map(Tracked::report);
         // `None` is the least of all.
-        let complete_at = reports().map(|report| report.complete_at).fold(self.pruned_at, Option::min);
+        let complete_at =
+            reports().map(|report| report.complete_at).fold(self.pruned_at, Option::min);
         let unit = "versions of objects".to_owned();
         let copying = reports().any(|report| report.is_copying).then(|| CopyProgress {
             unit,
@@ -240,7 +250,8 @@ impl Sender {
             Some(Tracked::Idle(sender)) => sender.has_work(&line.handles, bucket),
             _ => false,
         };
-        let is_untried = |it: &Listing| it.surplus.first().is_some_and(|(_, failure)| failure.is_none());
+        let is_untried =
+            |it: &Listing| it.surplus.first().is_some_and(|(_, failure)| failure.is_none());
         let has_more = !self.rounds.is_empty()
             || self.listing.as_ref().is_none_or(is_untried)
             || survey.buckets.iter().any(has_work);
@@ -255,15 +266,25 @@ impl Sender {
             cause: cause.to_owned(),
         };
         let damage = "its record at the primary is damaged: run `undercroft check`";
-        let mut missing = Vec::from_iter(survey.damaged.iter().map(|it| of_bucket("changes", it.as_str(), damage)));
+        let mut missing = Vec::from_iter(
+            survey.damaged.iter().map(|it| of_bucket("changes", it.as_str(), damage)),
+        );
         for (address, failure) in self.listing.iter().flat_map(|listing| &listing.surplus) {
-            missing.extend(failure.as_ref().map(|cause| of_bucket("the deletion", &address.name, cause)));
+            let refusal = failure.as_ref().filter(|fault| !fault.is_of_line);
+            missing.extend(refusal.map(|it| of_bucket("the deletion", &address.name, &it.cause)));
         }
-        missing.extend(self.buckets.values().flat_map(|tracked| tracked.report().missing.iter().cloned()));
+        missing.extend(
+            self.buckets.values().flat_map(|tracked| tracked.report().missing.iter().cloned()),
+        );
         if missing.len() > MISSING_MAX {
             let rest = missing.split_off(MISSING_MAX);
             let place = format!("{} more places", rest.len());
-            missing.push(Shortfall { what: "changes".to_owned(), place, count: None, cause: rest[0].cause.clone() });
+            missing.push(Shortfall {
+                what: "changes".to_owned(),
+                place,
+                count: None,
+                cause: rest[0].cause.clone(),
+            });
         }
         missing
     }

@@ -59,7 +59,9 @@ struct Slice<'a> {
 impl Transfer {
     pub(crate) async fn run(&self) -> Result<TransferEnd, Fault> {
         let engine = &self.line.handles.engine;
-        let ExportedSlot::Version(version) = engine.export_slot(self.bucket, &self.key, self.name).await? else {
+        let ExportedSlot::Version(version) =
+            engine.export_slot(self.bucket, &self.key, self.name).await?
+        else {
             return Ok(TransferEnd::Replaced);
         };
         let Some(pieces) = engine.export_pieces(self.bucket, &self.key, &version).await? else {
@@ -121,7 +123,12 @@ impl Slice<'_> {
         Ok(Stage { id: wire::upload_id(&reply.id)?, present: present.collect() })
     }
 
-    async fn send_piece(&self, stage: UploadId, piece: &SitePiece, offset: u64) -> Result<Sent, Fault> {
+    async fn send_piece(
+        &self,
+        stage: UploadId,
+        piece: &SitePiece,
+        offset: u64,
+    ) -> Result<Sent, Fault> {
         let line = &self.order.line;
         let chunk_len = line.handles.tuning.piece_bytes;
         if piece.part.len <= chunk_len {
@@ -135,28 +142,40 @@ impl Slice<'_> {
         for (number, start) in (1..).zip((0..piece.part.len).step_by(chunk_len as usize)) {
             if chunks.present.binary_search(&number).is_err() {
                 // The standby verifies the whole piece when it joins the chunks.
-                let part = Part { len: chunk_len.min(piece.part.len - start), checksum: None, ..piece.part.clone() };
+                let part = Part {
+                    len: chunk_len.min(piece.part.len - start),
+                    checksum: None,
+                    ..piece.part.clone()
+                };
                 let chunk = SitePiece { number, part, has_md5: false };
                 sends.push(self.send_bytes(chunks.id, chunk, offset + start));
             }
         }
         let sent = send_all(sends).await?;
         if sent == Sent::All {
-            let mut call = wire::PieceCall::new(self.order.address.clone(), &self.key, stage, piece);
+            let mut call =
+                wire::PieceCall::new(self.order.address.clone(), &self.key, stage, piece);
             call.chunks = chunks.id.to_bytes().into();
             line.call::<()>(wire::JOIN, call).await?;
         }
         Ok(sent)
     }
 
-    async fn send_bytes(&self, stage: UploadId, piece: SitePiece, offset: u64) -> Result<Sent, Fault> {
+    async fn send_bytes(
+        &self,
+        stage: UploadId,
+        piece: SitePiece,
+        offset: u64,
+    ) -> Result<Sent, Fault> {
         let Transfer { line, bucket, address, key, .. } = self.order;
         if self.is_over() {
             return Ok(Sent::OutOfTime);
         }
         let _permit = line.reserve(Budget::Transfers, piece.part.len).await;
         let range = offset..offset + piece.part.len;
-        let Some(bytes) = line.handles.engine.export_range(*bucket, key, &self.version, range).await? else {
+        let Some(bytes) =
+            line.handles.engine.export_range(*bucket, key, &self.version, range).await?
+        else {
             return Ok(Sent::Replaced);
         };
         let mut call = wire::PieceCall::new(address.clone(), &self.key, stage, &piece);

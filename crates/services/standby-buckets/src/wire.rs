@@ -9,8 +9,8 @@ use kv::control;
 use object_records::Record;
 use object_records::setting::BucketSetting;
 use objects::{
-    BodySource, BucketDescription, CopyAddress, Evidence, RowPage, RowPosition, SitePiece, SlotChange,
-    VersionName, VersionRow,
+    BodySource, BucketDescription, CopyAddress, Evidence, RowPage, RowPosition, SitePiece,
+    SlotChange, VersionName, VersionRow,
 };
 use prost::Message;
 use standby::PartError;
@@ -207,7 +207,9 @@ pub(crate) struct PieceCall {
 }
 
 pub(crate) fn malformed(what: &str) -> PartError {
-    let message = format!("a message between the sites has an unreadable {what}: upgrade both to one release");
+    let message = format!(
+        "a message between the sites has an unreadable {what}: upgrade both to one release"
+    );
     PartError::new(ErrorKind::Invalid, message)
 }
 
@@ -255,12 +257,20 @@ impl Address {
 }
 
 impl DescribeCall {
-    pub(crate) fn new(address: Address, ticket: u64, sent: &BucketDescription) -> Result<Self, PartError> {
+    pub(crate) fn new(
+        address: Address,
+        ticket: u64,
+        sent: &BucketDescription,
+    ) -> Result<Self, PartError> {
         Ok(Self {
             address,
             ticket,
             record: sent.record.encode(),
-            settings: sent.settings.iter().map(|(which, it)| (*which as u32, it.to_vec())).collect(),
+            settings: sent
+                .settings
+                .iter()
+                .map(|(which, it)| (*which as u32, it.to_vec()))
+                .collect(),
             access: control::encode(&sent.access)?,
             has_tenant: sent.has_tenant,
         })
@@ -287,7 +297,8 @@ impl Position {
     }
 
     pub(crate) fn read(self) -> Result<RowPosition, PartError> {
-        let id = VersionId::from_slice(&self.id).filter(|_| self.key.len() <= limits::OBJECT_KEY_MAX_BYTES);
+        let id = VersionId::from_slice(&self.id)
+            .filter(|_| self.key.len() <= limits::OBJECT_KEY_MAX_BYTES);
         Ok(RowPosition { id: Reverse(id.ok_or_else(|| malformed("position"))?), key: self.key })
     }
 }
@@ -305,7 +316,8 @@ impl RowsReply {
     }
 
     pub(crate) fn read(self) -> Result<RowPage, PartError> {
-        let mut page = RowPage { rows: Vec::new(), next: self.next.map(Position::read).transpose()? };
+        let mut page =
+            RowPage { rows: Vec::new(), next: self.next.map(Position::read).transpose()? };
         for row in self.rows {
             page.rows.push(VersionRow {
                 position: row.position.read()?,
@@ -349,7 +361,12 @@ impl Slot {
 }
 
 impl PieceCall {
-    pub(crate) fn new(address: Address, key: &ObjectKey, stage: UploadId, piece: &SitePiece) -> Self {
+    pub(crate) fn new(
+        address: Address,
+        key: &ObjectKey,
+        stage: UploadId,
+        piece: &SitePiece,
+    ) -> Self {
         Self {
             address,
             key: key.as_str().to_owned(),

@@ -43,7 +43,9 @@ async fn parts_that_exceed_a_call_arrive_once_although_the_sender_changes() {
     let mut pair = Pair::unpaired(0, Tuning { piece_bytes: 1 << 20, ..TUNING }).await;
     pair.pair().await;
     pair.primary.create("photos", BucketSetup::default()).await;
-    pair.primary.put_parts("photos", "film", &[content((5 << 20) + 7, 1), content(INLINE, 2)]).await;
+    pair.primary
+        .put_parts("photos", "film", &[content((5 << 20) + 7, 1), content(INLINE, 2)])
+        .await;
     pair.set_weather(Weather::Delays(wire::JOIN));
     pair.send_until(|_| calls(&pair, wire::JOIN) > 0).await;
     assert_eq!(pair.standby.get("photos", "film").await, None);
@@ -96,8 +98,9 @@ async fn no_object_arrives_before_the_policy_under_which_it_was_written() {
     pair.primary.put("photos", "secret", &content(INLINE, 1)).await;
     let written_at = Some(pair.clock.monotonic());
     pair.set_weather(Weather::Delays(wire::DESCRIBE));
-    let progress = pair.send_until(|progress| !progress.missing.is_empty()).await;
+    let progress = pair.send_until(|_| pair.line.lock().late.len() > 5).await;
     assert!(progress.complete_at < written_at);
+    assert_eq!(progress.missing, []);
     assert_eq!(pair.standby.get("photos", "secret").await, None);
 }
 
@@ -131,21 +134,42 @@ async fn unreadable_versions_are_named_and_leave_the_standbys_copies() {
     let old = content(SMALL, 1);
     pair.primary.put("photos", "0", &old).await;
     pair.catch_up().await;
-    let named = KmsOptions { key_id: "books".to_owned(), context: String::new(), has_bucket_key: false };
-    let options = WriteOptions { encryption: EncryptionRequest::Named(named), ..Default::default() };
+    let named =
+        KmsOptions { key_id: "books".to_owned(), context: String::new(), has_bucket_key: false };
+    let options =
+        WriteOptions { encryption: EncryptionRequest::Named(named), ..Default::default() };
     // They are more than the window holds, and than the notes name.
     for key in 0..20 {
-        pair.primary.put_with("photos", &key.to_string(), &content(SMALL, 2), options.clone()).await.expect("a put");
+        pair.primary
+            .put_with("photos", &key.to_string(), &content(SMALL, 2), options.clone())
+            .await
+            .expect("a put");
     }
     pair.primary.put("photos", "readable", &old).await;
-    pair.primary.engine.bucket_keys().set_enabled(account(), &key_name, false).await.expect("disabled");
+    pair.primary
+        .engine
+        .bucket_keys()
+        .set_enabled(account(), &key_name, false)
+        .await
+        .expect("disabled");
     for _ in 0..2 {
         let missing = pair.send_all().await.missing;
-        assert!(matches!(&missing[..], [it] if it.count >= Some(20) && it.cause.contains("disabled")), "{missing:?}");
-        assert_eq!(pair.standby.contents("photos").await, [("0".to_owned(), old.clone()), ("readable".to_owned(), old.clone())]);
+        assert!(
+            matches!(&missing[..], [it] if it.count >= Some(20) && it.cause.contains("disabled")),
+            "{missing:?}"
+        );
+        assert_eq!(
+            pair.standby.contents("photos").await,
+            [("0".to_owned(), old.clone()), ("readable".to_owned(), old.clone())]
+        );
         pair.primary.change_leader();
     }
-    pair.primary.engine.bucket_keys().set_enabled(account(), &key_name, true).await.expect("enabled");
+    pair.primary
+        .engine
+        .bucket_keys()
+        .set_enabled(account(), &key_name, true)
+        .await
+        .expect("enabled");
     pair.catch_up_and_compare().await;
 }
 
@@ -183,16 +207,30 @@ async fn the_standbys_defaults_and_quotas_neither_alter_nor_refuse_a_copy() {
     primary.engine.set_bucket_class(&name("photos"), &class).await.expect("a default");
     primary.put("photos", "small", &content(SMALL, 1)).await;
     primary.put("photos", "large", &content(LARGE, 2)).await;
-    let default = DefaultRetention { mode: RetentionMode::Compliance, period: RetentionPeriod::Days(1) };
-    primary.engine.put_lock_configuration(primary.on_bucket("photos").await, Some(default)).await.expect("a lock");
+    let default =
+        DefaultRetention { mode: RetentionMode::Compliance, period: RetentionPeriod::Days(1) };
+    primary
+        .engine
+        .put_lock_configuration(primary.on_bucket("photos").await, Some(default))
+        .await
+        .expect("a lock");
     let encryption = Some(BucketEncryption::default());
-    primary.engine.set_bucket_encryption(primary.on_bucket("photos").await, encryption).await.expect("a default");
-    primary.engine.set_bucket_quota(&name("photos"), Quota { bytes: Some(1), objects: Some(1) }).await.expect("a quota");
+    primary
+        .engine
+        .set_bucket_encryption(primary.on_bucket("photos").await, encryption)
+        .await
+        .expect("a default");
+    primary
+        .engine
+        .set_bucket_quota(&name("photos"), Quota { bytes: Some(1), objects: Some(1) })
+        .await
+        .expect("a quota");
     pair.pair().await;
     pair.catch_up_and_compare().await;
 
     pair.switch_over().await;
-    let refused = pair.primary.put_with("photos", "more", &content(INLINE, 3), WriteOptions::default()).await;
+    let refused =
+        pair.primary.put_with("photos", "more", &content(INLINE, 3), WriteOptions::default()).await;
     assert!(matches!(refused, Err(PutError::Failure(Failure::Quota(_)))), "{refused:?}");
     pair.primary.collect_and_check().await;
 }
@@ -203,13 +241,27 @@ async fn only_the_primary_expires_and_announces() {
     let primary = &pair.primary;
     primary.create("photos", BucketSetup::default()).await;
     let expiration = Some(CurrentExpiration::At(RuleTiming::Days(1)));
-    let rules = vec![LifecycleRule { id: "all".to_owned(), is_enabled: true, expiration, ..Default::default() }];
+    let rules = vec![LifecycleRule {
+        id: "all".to_owned(),
+        is_enabled: true,
+        expiration,
+        ..Default::default()
+    }];
     let rules = LifecycleRules { rules, ..Default::default() };
     primary.engine.put_lifecycle(primary.on_bucket("photos").await, rules).await.expect("rules");
     let arn = format!("arn:aws:sqs:us-east-1:{}:news", account());
-    let rule = NotificationRule { id: "new".to_owned(), arn, events: vec!["s3:ObjectCreated:*".to_owned()], ..Default::default() };
+    let rule = NotificationRule {
+        id: "new".to_owned(),
+        arn,
+        events: vec!["s3:ObjectCreated:*".to_owned()],
+        ..Default::default()
+    };
     let rules = NotificationRules { rules: vec![rule] };
-    primary.engine.set_notification_rules(&primary.on_bucket("photos").await, &rules).await.expect("rules");
+    primary
+        .engine
+        .set_notification_rules(&primary.on_bucket("photos").await, &rules)
+        .await
+        .expect("rules");
     primary.put("photos", "key", &content(INLINE, 1)).await;
     pair.catch_up_and_compare().await;
 
@@ -224,8 +276,12 @@ async fn only_the_primary_expires_and_announces() {
 
     pair.switch_over().await;
     pair.primary.put("photos", "next", &content(INLINE, 2)).await;
-    let consumers = pair.primary.feeds().consumers(EVENT_CONSUMERS, |_| true).await.expect("the consumers");
-    assert_eq!(Vec::from_iter(consumers.iter().map(|it| (it.name.as_str(), it.pending))), [("queue.news", 1)]);
+    let consumers =
+        pair.primary.feeds().consumers(EVENT_CONSUMERS, |_| true).await.expect("the consumers");
+    assert_eq!(
+        Vec::from_iter(consumers.iter().map(|it| (it.name.as_str(), it.pending))),
+        [("queue.news", 1)]
+    );
 }
 
 #[tokio::test]
@@ -243,12 +299,29 @@ async fn a_write_that_has_passed_the_gate_commits_at_no_fenced_site() {
         let tags = Tags::from([("a".to_owned(), "b".to_owned())]);
         let answers = [
             format!("{:?}", engine.put_object(site.on("photos", "new").await, put).await),
-            format!("{:?}", engine.delete_object(site.on::<DeleteObject>("photos", "key").await).await),
-            format!("{:?}", engine.put_object_tags(site.on::<PutObjectTagging>("photos", "key").await, tags.clone()).await),
-            format!("{:?}", engine.create_upload(site.on("photos", "new").await, NewUpload::default()).await),
+            format!(
+                "{:?}",
+                engine.delete_object(site.on::<DeleteObject>("photos", "key").await).await
+            ),
+            format!(
+                "{:?}",
+                engine
+                    .put_object_tags(
+                        site.on::<PutObjectTagging>("photos", "key").await,
+                        tags.clone()
+                    )
+                    .await
+            ),
+            format!(
+                "{:?}",
+                engine.create_upload(site.on("photos", "new").await, NewUpload::default()).await
+            ),
             format!("{:?}", engine.put_bucket_tags(site.on_bucket("photos").await, tags).await),
             format!("{:?}", engine.create_snapshot(site.on_bucket("photos").await, "").await),
-            format!("{:?}", engine.set_bucket_class(&name("photos"), &StorageClass::STANDARD).await),
+            format!(
+                "{:?}",
+                engine.set_bucket_class(&name("photos"), &StorageClass::STANDARD).await
+            ),
             format!("{:?}", engine.delete_bucket(site.on_bucket("empty").await).await),
             format!("{:?}", engine.create_bucket(site.on_new_bucket("new").await).await),
             format!("{:?}", site.set_versioning("photos", false).await),
@@ -257,8 +330,13 @@ async fn a_write_that_has_passed_the_gate_commits_at_no_fenced_site() {
         assert!(answers.iter().all(|answer| answer.contains("ReadOnlySite")), "{answers:#?}");
         assert_eq!(site.view().await, before);
     }
-    let former = tenancy::site::SiteRecord { role: SiteRole::Primary, ..pair.primary.record.clone() };
-    pair.primary.part.set_mode(PartMode::Leading, &former).await.expect_err("a former leader lifts no fence");
+    let former =
+        tenancy::site::SiteRecord { role: SiteRole::Primary, ..pair.primary.record.clone() };
+    pair.primary
+        .part
+        .set_mode(PartMode::Leading, &former)
+        .await
+        .expect_err("a former leader lifts no fence");
 
     pair.standby.take_role(SiteRole::TakingOver, PartMode::Alone).await;
     pair.standby.put("photos", "new", &content(SMALL, 2)).await;
@@ -289,23 +367,49 @@ async fn what_stays_behind_is_named_and_survives_at_its_site() {
     let mut pair = Pair::new().await;
     let primary = &pair.primary;
     let customer_key = CustomerKey::new(&[7; 32]).expect("a key");
-    let options = WriteOptions { encryption: EncryptionRequest::Customer(customer_key.clone()), ..Default::default() };
+    let options = WriteOptions {
+        encryption: EncryptionRequest::Customer(customer_key.clone()),
+        ..Default::default()
+    };
     primary.create("plain", BucketSetup::default()).await;
     primary.create("photos", versioned()).await;
     primary.put("plain", "secret", &content(SMALL, 1)).await;
     let seen = primary.put("photos", "key", &content(SMALL, 2)).await;
     pair.catch_up().await;
     primary.put_with("plain", "secret", &content(SMALL, 3), options).await.expect("a put");
-    primary.engine.create_snapshot(primary.on_bucket("photos").await, "before").await.expect("a snapshot");
-    primary.engine.create_upload(primary.on("photos", "open").await, NewUpload::default()).await.expect("an upload");
+    primary
+        .engine
+        .create_snapshot(primary.on_bucket("photos").await, "before")
+        .await
+        .expect("a snapshot");
+    primary
+        .engine
+        .create_upload(primary.on("photos", "open").await, NewUpload::default())
+        .await
+        .expect("an upload");
     let source = primary.on_bucket("photos").await;
-    let fork = primary.engine.fork_bucket(primary.on_new_bucket("fork").await, versioned(), source, Some("before"), None);
+    let fork = primary.engine.fork_bucket(
+        primary.on_new_bucket("fork").await,
+        versioned(),
+        source,
+        Some("before"),
+        None,
+    );
     let fork = fork.await.expect("a fork").id;
     pair.catch_up().await;
-    assert_eq!(left_behind(primary).await, ["SSE-C objects", "open uploads", "snapshots", "unfinished forks"]);
+    assert_eq!(
+        left_behind(primary).await,
+        ["SSE-C objects", "open uploads", "snapshots", "unfinished forks"]
+    );
     assert_eq!(pair.standby.bucket_names().await, ["photos", "plain"]);
     assert_eq!(pair.standby.get("plain", "secret").await, None);
-    assert!(primary.engine.finish_snapshot_work(fork, &primary.gate, HOUR).await.expect("a filled fork"));
+    assert!(
+        primary
+            .engine
+            .finish_snapshot_work(fork, &primary.gate, HOUR)
+            .await
+            .expect("a filled fork")
+    );
     pair.catch_up_and_compare().await;
 
     pair.promote_and_rejoin().await;
@@ -314,9 +418,17 @@ async fn what_stays_behind_is_named_and_survives_at_its_site() {
     let former = &pair.standby;
     former.collect_and_check().await;
     let request = GetRequest { customer_key: Some(customer_key), ..GetRequest::default() };
-    former.engine.get_object(former.on::<GetObject>("plain", "secret").await, request).await.expect("the SSE-C object");
+    former
+        .engine
+        .get_object(former.on::<GetObject>("plain", "secret").await, request)
+        .await
+        .expect("the SSE-C object");
     let in_snapshot = ReadProof::in_snapshot(former.on("photos", "key").await, "before");
-    former.engine.get_object(in_snapshot, GetRequest::default()).await.expect("the snapshot's object");
+    former
+        .engine
+        .get_object(in_snapshot, GetRequest::default())
+        .await
+        .expect("the snapshot's object");
     assert_eq!(left_behind(former).await, ["SSE-C objects", "open uploads", "snapshots"]);
 }
 
@@ -331,7 +443,9 @@ async fn the_daily_comparison_brings_a_change_that_no_entry_names() {
         primary.put("photos", &len.to_string(), &content(len, 1)).await;
     }
     pair.catch_up().await;
-    primary.write_record(kv::control::ENCRYPTION.key(&[]).expect("a key"), r#"{"v":1,"is_on":true}"#).await;
+    primary
+        .write_record(kv::control::ENCRYPTION.key(&[]).expect("a key"), r#"{"v":1,"is_on":true}"#)
+        .await;
     pair.clock.advance(Duration::from_secs(3));
     primary.engine.start_sealing().await.expect("a scan");
     primary.work(&["seal"]).await;

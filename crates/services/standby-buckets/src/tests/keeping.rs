@@ -69,7 +69,8 @@ async fn a_deleted_bucket_comes_back_with_what_was_deleted_before_it() {
         pair.standby.collect_and_check().await;
         let kept = pair.only_kept().await;
         assert_eq!((kept.name.as_str(), kept.cause), ("photos", KeptCause::Deleted));
-        let taken = pair.standby.part.recover(&kept, "photos").await.expect_err("the name is taken");
+        let taken =
+            pair.standby.part.recover(&kept, "photos").await.expect_err("the name is taken");
         assert_eq!(taken.kind, ErrorKind::Conflict);
         pair.standby.part.recover(&kept, "rescued").await.expect("a recovery");
         let mut after = pair.standby.view_versions("rescued").await;
@@ -102,7 +103,8 @@ async fn a_recovered_bucket_gives_its_name_to_the_primary_and_a_kept_one_expires
         pair.primary.destroy(bucket).await;
     }
     pair.catch_up().await;
-    let kept = pair.kept().await.into_iter().find(|kept| kept.name == "photos").expect("a kept bucket");
+    let kept =
+        pair.kept().await.into_iter().find(|kept| kept.name == "photos").expect("a kept bucket");
     pair.standby.part.recover(&kept, "photos").await.expect("a recovery");
     assert!(has_policy(&pair.standby, "photos").await);
     pair.primary.create("photos", BucketSetup::default()).await;
@@ -121,11 +123,15 @@ async fn no_removal_and_no_discard_overrides_a_retention() {
     let primary = &pair.primary;
     primary.create("ledger", BucketSetup { has_lock: true, ..BucketSetup::default() }).await;
     let until = UnixMillis(pair.clock.now().0 + 3 * 86_400_000);
-    let retained = ObjectLock { retention: Some(Retention::new(RetentionMode::Governance, until)), legal_hold: None };
+    let retained = ObjectLock {
+        retention: Some(Retention::new(RetentionMode::Governance, until)),
+        legal_hold: None,
+    };
     let held = ObjectLock { retention: None, legal_hold: Some(true) };
     let bytes = content(SMALL, 1);
     let with = |lock| WriteOptions { lock, ..WriteOptions::default() };
-    let retained = primary.put_with("ledger", "retained", &bytes, with(retained)).await.expect("a put");
+    let retained =
+        primary.put_with("ledger", "retained", &bytes, with(retained)).await.expect("a put");
     let held = primary.put_with("ledger", "held", &bytes, with(held)).await.expect("a put");
     pair.catch_up().await;
     let proof = primary.on_version::<PutObjectLegalHold>("ledger", "held", held).await;

@@ -55,7 +55,8 @@ impl Call {
 impl PartCalls for TestLine {
     async fn call(&self, _part: &str, name: &str, body: Bytes) -> Result<Bytes, LinkError> {
         assert!(body.len() <= standby::BODY_BYTES_MAX);
-        let call = Call { name: name.to_owned(), body, to: self.to.clone(), site: self.site.clone() };
+        let call =
+            Call { name: name.to_owned(), body, to: self.to.clone(), site: self.site.clone() };
         let lost = || LinkError::Unreachable("the line has lost the call".to_owned());
         let mut loses_reply = false;
         let mut overtaken = None;

@@ -40,14 +40,18 @@ impl Model {
     }
 
     fn tags(&self) -> Tags {
-        Tags::from_iter((0..self.roll(3)).map(|at| (format!("tag{at}"), self.roll(100).to_string())))
+        Tags::from_iter(
+            (0..self.roll(3)).map(|at| (format!("tag{at}"), self.roll(100).to_string())),
+        )
     }
 
     async fn act(&self) {
         let site = &self.pair.primary;
         let bucket = self.pick(&BUCKETS);
         if !site.bucket_names().await.iter().any(|name| name == bucket) {
-            return site.create(bucket, BucketSetup { has_lock: bucket == "locked", ..Default::default() }).await;
+            return site
+                .create(bucket, BucketSetup { has_lock: bucket == "locked", ..Default::default() })
+                .await;
         }
         let key = self.pick(&KEYS);
         match self.roll(24) {
@@ -56,16 +60,26 @@ impl Model {
             9 => self.copy(site, bucket, key).await,
             10 | 11 => site.delete(bucket, key).await,
             12..=18 => self.change_version(site, bucket).await,
-            19 | 20 if bucket == "mixed" => site.set_versioning(bucket, self.roll(2) == 0).await.expect("a state"),
+            19 | 20 if bucket == "mixed" => {
+                site.set_versioning(bucket, self.roll(2) == 0).await.expect("a state")
+            }
             21 if bucket != "locked" && self.roll(2) == 0 => site.destroy(bucket).await,
             _ => self.change_setting(site, bucket).await,
         }
     }
 
     async fn put(&self, site: &Site, bucket: &str, key: &str) {
-        let named = KmsOptions { key_id: "alias/aws/s3".to_owned(), context: "e30=".to_owned(), has_bucket_key: false };
-        let encryption = if self.roll(4) == 0 { EncryptionRequest::Named(named) } else { Default::default() };
-        let mut request = request(self.bytes(), WriteOptions { tags: Some(self.tags()), encryption, ..Default::default() });
+        let named = KmsOptions {
+            key_id: "alias/aws/s3".to_owned(),
+            context: "e30=".to_owned(),
+            has_bucket_key: false,
+        };
+        let encryption =
+            if self.roll(4) == 0 { EncryptionRequest::Named(named) } else { Default::default() };
+        let mut request = request(
+            self.bytes(),
+            WriteOptions { tags: Some(self.tags()), encryption, ..Default::default() },
+        );
         request.class = StorageClass::new("STANDARD_IA").ok().filter(|_| self.roll(4) == 0);
         site.engine.put_object(site.on(bucket, key).await, request).await.expect("a put");
     }
@@ -113,8 +127,10 @@ impl Model {
                 site.engine.put_legal_hold(proof, self.roll(2) == 0).await.expect("a hold");
             }
             3 if is_object && bucket == "locked" => {
-                let until = UnixMillis(self.pair.clock.now().0 + 86_400_000 * (1 + self.roll(9) as u64));
-                let retention = (self.roll(3) > 0).then_some(Retention::new(RetentionMode::Governance, until));
+                let until =
+                    UnixMillis(self.pair.clock.now().0 + 86_400_000 * (1 + self.roll(9) as u64));
+                let retention =
+                    (self.roll(3) > 0).then_some(Retention::new(RetentionMode::Governance, until));
                 let proof = site.on_version(bucket, key, version.name).await;
                 let bypass = Some(site.on(bucket, key).await);
                 site.engine.put_retention(proof, retention, bypass).await.expect("a retention");
@@ -130,16 +146,28 @@ impl Model {
         let engine = &site.engine;
         match self.roll(5) {
             0 => site.publish(bucket, self.pick(&["a", "z"])).await.expect("a policy"),
-            1 => engine.delete_bucket_policy(site.on_bucket(bucket).await).await.expect("no policy"),
-            2 => engine.put_bucket_tags(site.on_bucket(bucket).await, self.tags()).await.expect("tags"),
+            1 => {
+                engine.delete_bucket_policy(site.on_bucket(bucket).await).await.expect("no policy")
+            }
+            2 => engine
+                .put_bucket_tags(site.on_bucket(bucket).await, self.tags())
+                .await
+                .expect("tags"),
             3 => {
-                let quota = Quota { bytes: self.pick(&[None, Some(1 << 30), Some(1 << 31)]), objects: None };
+                let quota = Quota {
+                    bytes: self.pick(&[None, Some(1 << 30), Some(1 << 31)]),
+                    objects: None,
+                };
                 engine.set_bucket_quota(&name(bucket), quota).await.expect("a quota");
             }
             _ => {
-                let default = BucketEncryption { uses_kms: true, has_bucket_key: true, ..Default::default() };
+                let default =
+                    BucketEncryption { uses_kms: true, has_bucket_key: true, ..Default::default() };
                 let default = (self.roll(2) == 0).then_some(default);
-                engine.set_bucket_encryption(site.on_bucket(bucket).await, default).await.expect("a default");
+                engine
+                    .set_bucket_encryption(site.on_bucket(bucket).await, default)
+                    .await
+                    .expect("a default");
             }
         }
     }
@@ -158,12 +186,20 @@ impl Model {
         let mut has = contents_of(standby).await;
         for kept in self.pair.kept().await.iter().filter(|kept| kept.cause == KeptCause::Unsent) {
             standby.part.recover(kept, "recovered").await.expect("a recovery");
-            has.extend(standby.contents("recovered").await.into_iter().map(|(key, bytes)| (kept.name.clone(), key, bytes)));
+            has.extend(
+                standby
+                    .contents("recovered")
+                    .await
+                    .into_iter()
+                    .map(|(key, bytes)| (kept.name.clone(), key, bytes)),
+            );
             standby.collect_and_check().await;
             // A lock may keep some versions, which then stay hidden.
             let _ = standby.part.discard(kept).await;
         }
-        let lost = Vec::from_iter(had.difference(&has).map(|(bucket, key, bytes)| (bucket, key, bytes.len())));
+        let lost = Vec::from_iter(
+            had.difference(&has).map(|(bucket, key, bytes)| (bucket, key, bytes.len())),
+        );
         assert_eq!(lost, []);
     }
 
@@ -184,7 +220,12 @@ impl Model {
 async fn contents_of(site: &Site) -> BTreeSet<(String, String, Bytes)> {
     let mut all = BTreeSet::new();
     for bucket in site.bucket_names().await {
-        all.extend(site.contents(&bucket).await.into_iter().map(|(key, bytes)| (bucket.clone(), key, bytes)));
+        all.extend(
+            site.contents(&bucket)
+                .await
+                .into_iter()
+                .map(|(key, bytes)| (bucket.clone(), key, bytes)),
+        );
     }
     all
 }
@@ -194,7 +235,10 @@ async fn the_sites_read_the_same_whenever_the_sender_claims_it() {
     for round in 0..soak::rounds(6, 400) {
         let seed = (soak::seed() % (1 << 40)) + round;
         println!("seed {seed}");
-        let mut model = Model { pair: Pair::unpaired(seed, TUNING).await, dice: SimEntropy::new(seed ^ 1 << 60) };
+        let mut model = Model {
+            pair: Pair::unpaired(seed, TUNING).await,
+            dice: SimEntropy::new(seed ^ 1 << 60),
+        };
         for _ in 0..30 {
             model.act().await;
         }

@@ -22,7 +22,9 @@ use tenancy::action::{Action, DeleteObject, VersionedAction};
 use tenancy::sharing::BucketAccess;
 use tenancy::site::{SiteRecord, SiteRole};
 use tenancy::{Authorized, BucketRef, Gate, ObjectRef, Principal, RequestContext};
-use types::{AccessKeyId, AccountId, BucketName, DriveId, NodeId, ObjectKey, PartNumber, UnixMillis};
+use types::{
+    AccessKeyId, AccountId, BucketName, DriveId, NodeId, ObjectKey, PartNumber, UnixMillis,
+};
 
 use crate::BucketsPart;
 use crate::tuning::Tuning;
@@ -114,7 +116,13 @@ fn drives(runtime: &Runtime, seed: u64) -> (Arc<LocalTransport>, Layout) {
         let id = DriveId::new(number);
         let node = NodeId::new(number);
         let dir = Path::new("/").join(format!("drive-{number}"));
-        let identity = Identity { v: DRIVE_VERSION, cluster: "00".to_owned(), drive: id, node, created_at_ms: 0 };
+        let identity = Identity {
+            v: DRIVE_VERSION,
+            cluster: "00".to_owned(),
+            drive: id,
+            node,
+            created_at_ms: 0,
+        };
         Store::format(disk.clone(), &dir, &identity).expect("formatted");
         let options = StoreOptions {
             high_watermark: 1.0,
@@ -124,7 +132,10 @@ fn drives(runtime: &Runtime, seed: u64) -> (Arc<LocalTransport>, Layout) {
             segment_bytes: 256 << 10,
             ..StoreOptions::default()
         };
-        stores.insert(id, Store::open(disk.clone(), runtime.clone(), &dir, options).expect("a drive"));
+        stores.insert(
+            id,
+            Store::open(disk.clone(), runtime.clone(), &dir, options).expect("a drive"),
+        );
         layout.drives.push(Drive {
             id,
             node,
@@ -194,7 +205,12 @@ impl Site {
 
     /// Another process takes over the sending.
     pub(super) fn change_leader(&mut self) {
-        let part = BucketsPart::tuned(self.engine.clone(), self.kv.clone(), self.runtime.clone(), self.tuning);
+        let part = BucketsPart::tuned(
+            self.engine.clone(),
+            self.kv.clone(),
+            self.runtime.clone(),
+            self.tuning,
+        );
         self.part = Arc::new(part);
     }
 
@@ -210,14 +226,18 @@ impl Site {
 
     /// Removes all but the last entry of each feed, whether or not they were read.
     pub(super) async fn overflow_feeds(&self) {
-        FeedKeeper::new(self.feeds(), self.engine.clone(), 1).step().await.expect("the keeper's step");
+        FeedKeeper::new(self.feeds(), self.engine.clone(), 1)
+            .step()
+            .await
+            .expect("the keeper's step");
     }
 
     /// Runs the engine's workers of these names until each is idle.
     pub(super) async fn work(&self, names: &[&str]) {
         let mut workers = self.engine.workers();
         for name in names {
-            let worker = workers.iter_mut().find(|worker| worker.name() == *name).expect("a worker");
+            let worker =
+                workers.iter_mut().find(|worker| worker.name() == *name).expect("a worker");
             worker.round_asked();
             while matches!(worker.step().await.expect("a step"), Progress::More) {}
         }
@@ -231,36 +251,67 @@ impl Site {
         let mut problems = Vec::new();
         let reader = self.kv.snapshot().await.expect("a snapshot");
         let sessions = self.kv.sessions().await.expect("the sessions");
-        let counts = object_check::check(&*reader, &sessions, None, &mut |it| problems.push(it)).await;
+        let counts =
+            object_check::check(&*reader, &sessions, None, &mut |it| problems.push(it)).await;
         assert_eq!(problems, []);
         counts.expect("a check")
     }
 
     pub(super) async fn on_account(&self) -> Authorized<tenancy::action::ListAllMyBuckets> {
-        self.gate.authorize(&self.principal, account(), &RequestContext::default()).await.expect("allowed")
+        self.gate
+            .authorize(&self.principal, account(), &RequestContext::default())
+            .await
+            .expect("allowed")
     }
 
-    pub(super) async fn on_new_bucket(&self, bucket: &str) -> Authorized<tenancy::action::CreateBucket> {
-        self.gate.authorize(&self.principal, name(bucket), &RequestContext::default()).await.expect("allowed")
+    pub(super) async fn on_new_bucket(
+        &self,
+        bucket: &str,
+    ) -> Authorized<tenancy::action::CreateBucket> {
+        self.gate
+            .authorize(&self.principal, name(bucket), &RequestContext::default())
+            .await
+            .expect("allowed")
     }
 
-    pub(super) async fn on_bucket<A: Action<Resource = BucketRef>>(&self, bucket: &str) -> Authorized<A> {
-        self.gate.authorize(&self.principal, name(bucket), &RequestContext::default()).await.expect("allowed")
+    pub(super) async fn on_bucket<A: Action<Resource = BucketRef>>(
+        &self,
+        bucket: &str,
+    ) -> Authorized<A> {
+        self.gate
+            .authorize(&self.principal, name(bucket), &RequestContext::default())
+            .await
+            .expect("allowed")
     }
 
-    pub(super) async fn on<A: Action<Resource = ObjectRef>>(&self, bucket: &str, key: &str) -> Authorized<A> {
+    pub(super) async fn on<A: Action<Resource = ObjectRef>>(
+        &self,
+        bucket: &str,
+        key: &str,
+    ) -> Authorized<A> {
         let object = (name(bucket), ObjectKey::new(key).expect("a key"));
-        self.gate.authorize(&self.principal, object, &RequestContext::default()).await.expect("allowed")
+        self.gate
+            .authorize(&self.principal, object, &RequestContext::default())
+            .await
+            .expect("allowed")
     }
 
-    pub(super) async fn on_version<A: VersionedAction>(&self, bucket: &str, key: &str, version: VersionName) -> VersionProof<A> {
+    pub(super) async fn on_version<A: VersionedAction>(
+        &self,
+        bucket: &str,
+        key: &str,
+        version: VersionName,
+    ) -> VersionProof<A> {
         VersionProof::Named(self.on(bucket, key).await, version)
     }
 
     /// A bucket that takes ACLs and public policies.
     pub(super) async fn create(&self, bucket: &str, setup: BucketSetup) {
         let setup = BucketSetup { access: Some(BucketAccess::with_acls()), ..setup };
-        self.engine.create_bucket_with(self.on_new_bucket(bucket).await, setup).await.expect("a bucket");
+        self.engine
+            .create_bucket_with(self.on_new_bucket(bucket).await, setup)
+            .await
+            .expect("a bucket");
     }
 
     pub(super) async fn put(&self, bucket: &str, key: &str, bytes: &Bytes) -> VersionName {
@@ -274,7 +325,10 @@ impl Site {
         bytes: &Bytes,
         options: WriteOptions,
     ) -> Result<VersionName, PutError> {
-        let written = self.engine.put_object(self.on(bucket, key).await, request(bytes.clone(), options)).await?;
+        let written = self
+            .engine
+            .put_object(self.on(bucket, key).await, request(bytes.clone(), options))
+            .await?;
         Ok(written.version.unwrap_or(VersionName::Null))
     }
 
@@ -282,25 +336,39 @@ impl Site {
     pub(super) async fn put_parts(&self, bucket: &str, key: &str, bodies: &[Bytes]) {
         let checksum = Some((ChecksumAlgorithm::Crc32, ChecksumKind::Composite));
         let new = NewUpload { checksum, ..NewUpload::default() };
-        let upload = self.engine.create_upload(self.on(bucket, key).await, new).await.expect("an upload").id;
+        let upload =
+            self.engine.create_upload(self.on(bucket, key).await, new).await.expect("an upload").id;
         let mut parts = Vec::new();
         for (at, bytes) in (1..).zip(bodies) {
             let number = PartNumber::new(2 * at).expect("a number");
-            let PutRequest { len, digests, body, .. } = request(bytes.clone(), WriteOptions::default());
+            let PutRequest { len, digests, body, .. } =
+                request(bytes.clone(), WriteOptions::default());
             let part = PartRequest { upload, number, len, digests, body, customer_key: None };
-            let etag = self.engine.put_part(self.on(bucket, key).await, part).await.expect("a part").etag;
+            let etag =
+                self.engine.put_part(self.on(bucket, key).await, part).await.expect("a part").etag;
             parts.push(CompletedPart { number, etag, checksum: None });
         }
         let request = CompleteRequest { parts, ..CompleteRequest::default() };
-        self.engine.complete_upload(self.on(bucket, key).await, upload, request).await.expect("an object");
+        self.engine
+            .complete_upload(self.on(bucket, key).await, upload, request)
+            .await
+            .expect("an object");
     }
 
     pub(super) async fn delete(&self, bucket: &str, key: &str) {
-        self.engine.delete_object(self.on::<DeleteObject>(bucket, key).await).await.expect("a delete");
+        self.engine
+            .delete_object(self.on::<DeleteObject>(bucket, key).await)
+            .await
+            .expect("a delete");
     }
 
     /// Removes a version, and bypasses a governance retention.
-    pub(super) async fn remove(&self, bucket: &str, key: &str, version: VersionName) -> Result<DeleteOutcome, Failure> {
+    pub(super) async fn remove(
+        &self,
+        bucket: &str,
+        key: &str,
+        version: VersionName,
+    ) -> Result<DeleteOutcome, Failure> {
         let request = DeleteRequest {
             proof: self.on_version(bucket, key, version).await,
             conditions: DeleteConditions::default(),
@@ -318,7 +386,11 @@ impl Site {
         self.engine.delete_bucket(self.on_bucket(bucket).await).await.expect("a deleted bucket");
     }
 
-    pub(super) async fn set_versioning(&self, bucket: &str, is_enabled: bool) -> Result<(), VersioningError> {
+    pub(super) async fn set_versioning(
+        &self,
+        bucket: &str,
+        is_enabled: bool,
+    ) -> Result<(), VersioningError> {
         self.engine.put_versioning(self.on_bucket(bucket).await, is_enabled).await
     }
 

@@ -16,14 +16,22 @@ impl Site {
     pub(super) async fn versions(&self, bucket: &str) -> Vec<ListedVersion> {
         let list = ListRequest { max: 1000, ..ListRequest::default() };
         let request = VersionsRequest { list, after_version: None };
-        let page = self.engine.list_versions(self.on_bucket(bucket).await, request).await.expect("the versions");
+        let page = self
+            .engine
+            .list_versions(self.on_bucket(bucket).await, request)
+            .await
+            .expect("the versions");
         assert_eq!(page.next, None);
         page.versions
     }
 
     /// The current object's bytes.
     pub(super) async fn get(&self, bucket: &str, key: &str) -> Option<Bytes> {
-        match self.engine.get_object(self.on::<GetObject>(bucket, key).await, GetRequest::default()).await {
+        match self
+            .engine
+            .get_object(self.on::<GetObject>(bucket, key).await, GetRequest::default())
+            .await
+        {
             Ok(found) => Some(read(found).await),
             Err(GetError::NoSuchKey | GetError::DeleteMarker { .. }) => None,
             Err(error) => panic!("{bucket}/{key}: {error}"),
@@ -36,7 +44,8 @@ impl Site {
         for version in self.versions(bucket).await {
             if let VersionEntry::Object(object) = version.entry {
                 let proof = self.on_version::<GetObject>(bucket, &object.key, version.name).await;
-                let found = self.engine.get_object(proof, GetRequest::default()).await.expect("a version");
+                let found =
+                    self.engine.get_object(proof, GetRequest::default()).await.expect("a version");
                 all.push((object.key, read(found).await));
             }
         }
@@ -45,11 +54,18 @@ impl Site {
 
     /// One line for each bucket and version, but for those under clients' keys.
     pub(super) async fn view(&self) -> Vec<String> {
-        let (buckets, _) = self.engine.list_buckets(self.on_account().await, "", None, 1000).await.expect("a list");
+        let (buckets, _) = self
+            .engine
+            .list_buckets(self.on_account().await, "", None, 1000)
+            .await
+            .expect("a list");
         let mut lines = Vec::new();
         for bucket in buckets {
             let settings = self.settings(bucket.name.as_str()).await;
-            lines.push(format!("{} {} {:?} {settings}", bucket.name, bucket.owner, bucket.created_at));
+            lines.push(format!(
+                "{} {} {:?} {settings}",
+                bucket.name, bucket.owner, bucket.created_at
+            ));
             lines.extend(self.view_versions(bucket.name.as_str()).await);
         }
         lines
@@ -60,9 +76,12 @@ impl Site {
         for version in self.versions(bucket).await {
             let facts = match &version.entry {
                 VersionEntry::Object(_) => self.facts(bucket, &version).await,
-                VersionEntry::Marker { last_modified, .. } => Some(format!("marker {last_modified:?}")),
+                VersionEntry::Marker { last_modified, .. } => {
+                    Some(format!("marker {last_modified:?}"))
+                }
             };
-            let line = |facts| format!("{} {} {} {facts}", version.key(), version.name, version.is_latest);
+            let line =
+                |facts| format!("{} {} {} {facts}", version.key(), version.name, version.is_latest);
             lines.extend(facts.map(line));
         }
         lines
@@ -74,8 +93,14 @@ impl Site {
         let settings = [
             format!("{:?}", engine.get_versioning(self.on_bucket(bucket).await).await),
             format!("{:?}", engine.lock_configuration(self.on_bucket(bucket).await).await),
-            format!("{:?}", engine.bucket_access(self.on_bucket::<GetBucketAcl>(bucket).await).await),
-            format!("{:?}", engine.bucket_tags(self.on_bucket::<GetBucketTagging>(bucket).await).await),
+            format!(
+                "{:?}",
+                engine.bucket_access(self.on_bucket::<GetBucketAcl>(bucket).await).await
+            ),
+            format!(
+                "{:?}",
+                engine.bucket_tags(self.on_bucket::<GetBucketTagging>(bucket).await).await
+            ),
             format!("{:?}", engine.get_lifecycle(self.on_bucket(bucket).await).await),
             format!("{:?}", engine.bucket_encryption(self.on_bucket(bucket).await).await),
             format!("{:?}", engine.notification_rules(self.on_bucket(bucket).await).await),
@@ -95,7 +120,8 @@ impl Site {
         info.lock.retention.iter_mut().for_each(|retention| retention.deadline_ms = 0);
         let digest = ChecksumValue::of(ChecksumAlgorithm::Crc32, &read(found).await);
         let page = Some(PartsAfter { after: 0, max: 1000 });
-        let attributes = self.engine.object_attributes(proof().await, Default::default(), page, None).await;
+        let attributes =
+            self.engine.object_attributes(proof().await, Default::default(), page, None).await;
         Some(format!("{info:?} {digest:?} {:?}", attributes.expect("the parts").parts))
     }
 }
