@@ -98,7 +98,12 @@ impl Engine {
         let mut locked = 0;
         for kept in &all {
             locked += loop {
-                match self.discard_step(kept, Occasion::Operator).await? {
+                let step = match self.discard_step(kept, Occasion::Operator).await {
+                    // The leader continues each discard that has begun, and may have ended this one.
+                    Err(SiteError::Failure(Failure::NoSuchBucket)) => self.forget(kept).await?,
+                    step => step?,
+                };
+                match step {
                     DiscardStep::More => {}
                     DiscardStep::Done => break 0,
                     DiscardStep::Locked(count) => break count,
@@ -157,7 +162,8 @@ impl Engine {
             let mut batch = Batch::default();
             batch.guard(Guard::Absent(bucket::key(Home::of(kept.bucket))));
             batch.unchanged(kept.key()?, Some(revision)).write(Write::Delete(kept.key()?));
-            if !self.commit_once(batch).await?.is_committed() {
+            let is_deleted = self.commit_once(batch).await?.is_committed();
+            if !is_deleted && self.inner.kv.get(&kept.key()?).await?.is_some() {
                 return Err(Failure::Contended.into());
             }
         }
