@@ -15,6 +15,7 @@ from .client import Client, Refused, texts
 from .ledger import ROOT, Fact, describe
 from .pair import Pair, two_sites
 from .round import Round, lost
+from .survey import RESCUED, Survey
 from .work import TRAFFIC_BUCKET, Work
 
 DAY_MS = 86_400_000
@@ -157,6 +158,11 @@ def rolled_back_primary(pair: Pair) -> None:
     pair.standby.ask("site", "rejoin", "--yes")
     round.settle()
     round.expect_kept("unsent", lost(later, earlier))
+    for kept in pair.standby.ask("site", "kept")["kept"]:
+        done = pair.standby.run("site", "discard", kept["name"], "--yes")
+        assert kept["name"].startswith(RESCUED) and done.returncode == 0, (kept, done)
+    eventually(lambda: expect(not (rescued := Survey(pair.standby, round.ledger).rescued), rescued))
+    assert pair.standby.ask("site", "kept")["kept"] == []
 
 
 def ailing_standby(pair: Pair) -> None:

@@ -125,6 +125,14 @@ def is_revoked(site: Site, key: Identity) -> bool:
     return False
 
 
+def promised_moment(site: Site) -> float:
+    """By the command of the guide. A busy test machine can stall a server, so the caller repeats this."""
+    asked_at = time.monotonic()
+    loss_s = site.ask("site", "status")["pair"]["loss_ms"] / 1000
+    expect(loss_s < HEALTHY_LOSS_MAX_S, f"a healthy line has a loss of {loss_s} s")
+    return asked_at - loss_s
+
+
 def standby(page: Page, _: Cluster) -> None:
     with two_sites(Shape(machines=3), Shape()) as pair:
         pair.found()
@@ -164,19 +172,17 @@ def follow(page: Page, pair: Pair) -> None:
     with shop.busy():
         goal = len(acknowledged) + 10
         eventually(lambda: expect(len(acknowledged) >= goal, "the shop takes no orders"))
-        asked_at = time.monotonic()
-        loss_s = a.ask("site", "status")["pair"]["loss_ms"] / 1000
+        promised = eventually(lambda: promised_moment(a))
         pair.cut()
     a.kill()
     pair.heal()
-    assert loss_s < HEALTHY_LOSS_MAX_S, loss_s
 
     warning = on_b.enter(page.commands("Fail over", 2))
     assert "gives up at most" in warning and "may only be cut off" in warning, warning
     shop = Shop(b, key, acknowledged)
     lost = acknowledged.keys() - shop.whole_orders()
     unsent_receipts = acknowledged.keys() - shop.receipts(BUCKET)
-    assert lost and all(acknowledged[number] > asked_at - loss_s for number in lost), (lost, acknowledged, asked_at, loss_s)
+    assert lost and all(acknowledged[number] > promised for number in lost), (lost, acknowledged, promised)
     assert is_revoked(b, leaked)
     assert shop.events() == 0, "the standby has announced the primary's writes"
     for _ in range(3):
