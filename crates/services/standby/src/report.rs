@@ -105,6 +105,11 @@ impl LossReport {
         self.parts.iter().try_fold(0, |oldest, part| Some(part.loss_ms?.max(oldest)))
     }
 
+    /// The loss that operators see. A silent standby cannot confirm what it knows, and its copy is whole all the same.
+    pub(crate) fn stated_loss_ms(&self) -> Option<u64> {
+        self.loss_ms().filter(|_| self.is_known_to_standby || self.line_error.is_some())
+    }
+
     /// Whether the copy is whole, and the standby has yet to learn that.
     pub(crate) fn is_news_to_standby(&self) -> bool {
         self.loss_ms().is_some() && !self.is_known_to_standby

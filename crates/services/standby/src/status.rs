@@ -124,7 +124,7 @@ fn view(site: SiteRecord, own: &SiteStanding, mut report: LossReport) -> PairVie
     };
     let mut problems = Vec::from_iter(role_problem(&site, own, &report));
     problems.extend(progress_problems(&site, own, &report));
-    let loss_ms = report.loss_ms().filter(|_| report.is_known_to_standby);
+    let loss_ms = report.stated_loss_ms();
     let LossReport { parts, left_behind, .. } = report;
     let refuses_primary = own.state.refuses_primary;
     PairView { site, refuses_primary, other_role, loss_ms, parts, left_behind, problems }

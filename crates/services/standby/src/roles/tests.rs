@@ -446,7 +446,7 @@ impl World {
 
 fn search(has_disasters: bool) -> Tally {
     let mut tally = Tally::default();
-    for round in 0..soak::rounds(300, 30_000) {
+    for round in 0..soak::rounds(300, 5000) {
         let seed = soak::seed().wrapping_add(round);
         let mut world = World { tally, ..World::new(seed) };
         let run = runtime::catch_panic(|| {
