@@ -5,7 +5,7 @@ use serde_json::Value;
 use setup_file::{AwsDocument, PolicyDocument, replace_account};
 use types::AccountId;
 
-const OWN: &str = "${account}";
+pub(crate) const OWN: &str = "${account}";
 const ROOT: &str = "${root_account}";
 
 /// The numbers that the placeholders of one tenant's documents stand for.

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use setup_file::{SetupFile, TenantSetup};
 
 use crate::execute::ChangeList;
-use crate::plan::SetupPlan;
+use crate::plan::{PlannedStep, SettingName, SetupPlan};
 
 /// With this, the history stays within the size of a value.
 const APPLIED_MAX_BYTES: usize = 220_000;
@@ -42,6 +42,26 @@ fn subject_id(tenant: Option<&str>, kind: &str, name: &str) -> String {
 
 fn subject_of(change: &SetupChange) -> String {
     subject_id(change.tenant.as_deref(), &change.kind, &change.name)
+}
+
+/// The words of a change's fields. They name its settings before any remark in brackets.
+fn words_of(change: &SetupChange) -> impl Iterator<Item = &str> {
+    let names = change.fields.iter().filter_map(|field| field.split(" (").next());
+    names.flat_map(str::split_whitespace)
+}
+
+fn sets(step: &PlannedStep, setting: &SettingName) -> bool {
+    step.account == setting.account
+        && step.change.kind == setting.kind
+        && step.change.name == setting.name
+        && words_of(&step.change).any(|word| word == setting.field)
+}
+
+fn title_of(change: &SetupChange) -> String {
+    let SetupChange { tenant, kind, name, .. } = change;
+    let of_tenant =
+        tenant.as_ref().filter(|_| kind != "tenant").map(|it| format!(" of tenant {it}"));
+    format!("{kind} {name}{}", of_tenant.unwrap_or_default())
 }
 
 /// The bytes of a member of a JSON object.
@@ -79,12 +99,10 @@ impl Declarations {
         Self(all)
     }
 
-    /// The digests of the declared settings that a change concerns. Its fields name them before any remark in brackets.
+    /// The digests of the declared settings that a change concerns.
     fn digests_of(&self, change: &SetupChange) -> Vec<&str> {
         let Some(settings) = self.0.get(&subject_of(change)) else { return Vec::new() };
-        let names = change.fields.iter().filter_map(|field| field.split(" (").next());
-        let words = names.flat_map(str::split_whitespace);
-        words.filter_map(|word| settings.get(word)).map(String::as_str).collect()
+        words_of(change).filter_map(|word| settings.get(word)).map(String::as_str).collect()
     }
 }
 
@@ -99,23 +117,36 @@ impl AppliedSettings {
         !digests.is_empty() && digests.iter().all(|digest| known.split(' ').any(|it| it == *digest))
     }
 
-    /// Drops the steps that would undo an operator's change.
-    pub(crate) fn keep_changes_by_hand(&self, plan: &mut SetupPlan, declared: &Declarations) {
-        let mut kept = ChangeList::default();
-        plan.steps.retain(|step| {
-            let is_kept = self.is_by_hand(&step.change, declared);
-            if is_kept {
-                kept.add(&step.change);
+    /// Drops the steps that would undo an operator's change, and those that need a dropped one. The latter
+    /// also leave `declared`, so that a later start does not take them for applied.
+    pub(crate) fn keep_changes_by_hand(&self, plan: &mut SetupPlan, declared: &mut Declarations) {
+        let by_hand = plan.steps.extract_if(.., |step| self.is_by_hand(&step.change, declared));
+        let by_hand = Vec::from_iter(by_hand);
+        for need in &plan.needs {
+            let Some(cause) = by_hand.iter().find(|it| sets(it, &need.needed)) else { continue };
+            let dropped = Vec::from_iter(plan.steps.extract_if(.., |it| sets(it, &need.dependent)));
+            let Some(step) = dropped.first() else { continue };
+            if let Some(settings) = declared.0.get_mut(&subject_of(&step.change)) {
+                settings.remove(need.dependent.field);
             }
-            !is_kept
-        });
-        for SetupChange { tenant, kind, name, fields, .. } in kept.changes {
-            let of_tenant =
-                tenant.filter(|_| kind != "tenant").map(|it| format!(" of tenant {it}"));
+            let has_denial = plan.new_denials.contains(&need.dependent);
+            plan.withholds_access |= has_denial;
+            let effect = if has_denial { ", and new keys and roles wait for its Deny" } else { "" };
             plan.kept.push(format!(
-                "{kind} {name}{}: it was changed in the cluster (it differs in: {})",
-                of_tenant.unwrap_or_default(),
-                fields.join(", ")
+                "{}: the file's {} is not set, because it needs the file's {} of {}{effect}",
+                title_of(&step.change),
+                need.dependent.field,
+                need.needed.field,
+                title_of(&cause.change)
+            ));
+        }
+        let mut kept = ChangeList::default();
+        by_hand.iter().for_each(|step| kept.add(&step.change));
+        for change in &kept.changes {
+            plan.kept.push(format!(
+                "{}: it was changed in the cluster (it differs in: {})",
+                title_of(change),
+                change.fields.join(", ")
             ));
         }
     }
@@ -125,7 +156,7 @@ impl AppliedSettings {
         self.applied.remove(&subject_of(creation));
     }
 
-    /// Precedes the changes of a start, so that a later file can return to a former value.
+    /// Precedes the changes of a start, even of one that finds its file applied, so that a later file can return to a former value.
     pub(crate) fn forget_replaced(&mut self, declared: &Declarations) {
         for (subject, settings) in &declared.0 {
             let Some(known) = self.applied.get_mut(subject) else { continue };

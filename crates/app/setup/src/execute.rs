@@ -4,8 +4,11 @@ use std::collections::BTreeMap;
 
 use control::Control;
 use control::setup::{SetupAction, SetupChange};
-use iam::Actor;
-use iam::reconcile::{ConflictRule, IdentityReconciler, ImportSource, ReconcileTerms};
+use iam::reconcile::{
+    ConflictRule, IdentityReconciler, IdentityState, IdentityStates, ImportSource, KeySecrets,
+    ReconcileTerms,
+};
+use iam::{Actor, ImportedKind};
 use tenancy::RequestContext;
 use tenancy::account;
 use tenancy::audit::ChangeEvent;
@@ -53,6 +56,17 @@ impl ChangeList {
     }
 }
 
+/// The wanted keys and roles through which no client can act yet.
+async fn new_access(control: &Control, planned: &PlannedIdentities) -> StepResult<IdentityStates> {
+    let stored = control.iam.export(planned.account, KeySecrets::Omitted).await?.states;
+    let mut new = planned.wanted.clone();
+    new.retain(|entry, _| {
+        matches!(entry.kind, ImportedKind::Key | ImportedKind::Role)
+            && stored.get(entry).is_none_or(IdentityState::is_unfinished_role)
+    });
+    Ok(new)
+}
+
 impl PlanRun<'_> {
     pub(crate) async fn execute(&mut self, plan: &SetupPlan) -> StepResult<()> {
         let (first, rest) =
@@ -66,36 +80,90 @@ impl PlanRun<'_> {
             }
         };
         SetupHistory::change(self.control, &add_tenants).await?;
+        let (middle, last) =
+            rest.split_at(rest.partition_point(|it| it.phase < StepPhase::Indexes));
         let mut reconcilers = Vec::new();
+        let mut held = Vec::new();
         for planned in &plan.identities {
             let terms =
                 ReconcileTerms { source: ImportSource::SetupFile, rule: self.rule, is_dry: false };
             self.begin("the change of identities".to_owned()).await?;
             let actor = Actor::Operator(planned.account);
             let mut reconciler = IdentityReconciler::open(&self.control.iam, actor, terms).await?;
-            let result = reconciler.put_all(&planned.wanted).await;
+            let waiting = match plan.withholds_access || (plan.has_denials && !middle.is_empty()) {
+                true => Box::pin(new_access(self.control, planned)).await?,
+                false => IdentityStates::new(),
+            };
+            // A role that waits is created without its trust, so that policies can name it.
+            let mut early = planned.wanted.clone();
+            early.retain(|entry, _| {
+                entry.kind == ImportedKind::Role || !waiting.contains_key(entry)
+            });
+            held.push(waiting);
+            let result = reconciler.put_all(&early).await;
             self.report_identities(planned, &mut reconciler)?;
             result?;
             reconcilers.push(reconciler);
         }
         // A role may trust the users and roles of any tenant.
-        for (planned, reconciler) in plan.identities.iter().zip(&mut reconcilers) {
+        for ((planned, reconciler), waiting) in
+            plan.identities.iter().zip(&mut reconcilers).zip(&held)
+        {
             self.begin("the change of roles".to_owned()).await?;
-            let result = reconciler.finish_roles(&planned.wanted).await;
+            let mut early = planned.wanted.clone();
+            early.retain(|entry, _| !waiting.contains_key(entry));
+            let result = reconciler.finish_roles(&early).await;
             self.report_identities(planned, reconciler)?;
             result?;
         }
         // A revocation must not wait for a bucket that fails or an index that fills.
         for (planned, reconciler) in plan.identities.iter().zip(&mut reconcilers) {
-            for (entry, state) in &planned.surplus {
-                let change = change_of(&planned.label, entry, None);
-                self.begin(format!("`{change}`")).await?;
-                reconciler.remove(entry, state).await?;
-                self.report(&change);
-            }
+            self.prune(planned, reconciler).await?;
         }
-        for step in rest {
+        for step in middle {
             Box::pin(self.take(step)).await?;
+        }
+        if plan.withholds_access {
+            held.clear();
+        }
+        // These follow the policies, so no failure above leaves a new caller without its `Deny`.
+        for ((planned, reconciler), waiting) in
+            plan.identities.iter().zip(&mut reconcilers).zip(&held)
+        {
+            self.admit(planned, reconciler, waiting).await?;
+        }
+        for step in last {
+            Box::pin(self.take(step)).await?;
+        }
+        Ok(())
+    }
+
+    async fn prune(
+        &mut self,
+        planned: &PlannedIdentities,
+        reconciler: &mut IdentityReconciler,
+    ) -> StepResult<()> {
+        for (entry, state) in &planned.surplus {
+            let change = change_of(&planned.label, entry, None);
+            self.begin(format!("`{change}`")).await?;
+            reconciler.remove(entry, state).await?;
+            self.report(&change);
+        }
+        Ok(())
+    }
+
+    /// Puts the keys and roles that have waited for the policies.
+    async fn admit(
+        &mut self,
+        planned: &PlannedIdentities,
+        reconciler: &mut IdentityReconciler,
+        waiting: &IdentityStates,
+    ) -> StepResult<()> {
+        for (entry, state) in waiting {
+            self.begin("the new keys and roles".to_owned()).await?;
+            let result = reconciler.put(entry, state).await;
+            self.report_identities(planned, reconciler)?;
+            result?;
         }
         Ok(())
     }

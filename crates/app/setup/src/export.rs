@@ -10,6 +10,7 @@ use tenancy::account::{self, Account, Tenant};
 use types::ErrorKind;
 
 use crate::accounts::AccountNumbers;
+use crate::caller_ids::arns_by_id;
 use crate::faces::OperatorFaces;
 use crate::failure::{StepFailure, StepResult};
 use crate::references::{ExportedTenant, KnownPrincipals};
@@ -45,11 +46,12 @@ pub(crate) async fn export(
         add_identities(control, scope.secrets, &mut tenant).await?;
         tenants.push(tenant);
     }
+    let arns = Box::pin(arns_by_id(control, &mut tenants)).await?;
     let known = KnownPrincipals::new(tenants.iter(), existing);
     let mut file = SetupFile::default();
     let mut notes = Vec::new();
     for (account, mut tenant) in accounts.into_iter().zip(tenants) {
-        tenant.drop_missing(control, &known);
+        tenant.drop_missing(control, &known, &arns);
         if account.id == control.root_account() {
             file.root = tenant.setup;
             notes.append(&mut tenant.notes);

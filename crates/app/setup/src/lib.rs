@@ -10,6 +10,7 @@
 
 mod accounts;
 mod buckets;
+mod caller_ids;
 mod declarations;
 mod execute;
 mod export;

@@ -2,7 +2,7 @@
 //!
 //! Planning only reads. The other modules add the steps of their subjects.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
 use control::Control;
@@ -10,6 +10,7 @@ use control::setup::{SetupAction, SetupChange};
 use iam::ImportedName;
 use iam::reconcile::{ConflictRule, IdentityState, IdentityStates};
 use quotas::TenantLimits;
+use serde_json::Value;
 use setup_file::{FieldPath, FileFault, FileLines, TenantSetup};
 use tenancy::account::{self, TenantSettings};
 use tenancy::identity::{Entity, Role, User, find_named};
@@ -20,6 +21,7 @@ use types::{AccountId, BucketName, TenantName};
 use crate::accounts::AccountNumbers;
 use crate::faces::{FaceRequest, OperatorFaces};
 use crate::failure::StepResult;
+use crate::principals::items;
 
 /// The terms of a run.
 #[derive(Clone, Copy, Debug)]
@@ -61,6 +63,21 @@ pub(crate) struct PlannedStep {
     pub(crate) action: StepAction,
 }
 
+/// One setting of a tenant, bucket, table or queue, as the file names it.
+#[derive(PartialEq)]
+pub(crate) struct SettingName {
+    pub(crate) account: AccountId,
+    pub(crate) kind: &'static str,
+    pub(crate) name: String,
+    pub(crate) field: &'static str,
+}
+
+/// A setting whose step would fail, or undo too much, without the step of another. A start keeps both or neither.
+pub(crate) struct StepNeed {
+    pub(crate) dependent: SettingName,
+    pub(crate) needed: SettingName,
+}
+
 /// A tenant of the file.
 pub(crate) struct FileTenant<'a> {
     /// Its name in the file; `None` for the root tenant.
@@ -71,6 +88,8 @@ pub(crate) struct FileTenant<'a> {
     pub(crate) exists: bool,
     /// Its settings after the run.
     pub(crate) settings: TenantSettings,
+    /// Whether its public access block refuses public policies before the run.
+    pub(crate) blocked_policies: bool,
 }
 
 /// The identities of one tenant. The reconciler decides about each again in the commit that changes it.
@@ -87,6 +106,13 @@ pub(crate) struct PlannedIdentities {
 pub(crate) struct SetupPlan {
     pub(crate) faults: Vec<FileFault>,
     pub(crate) steps: Vec<PlannedStep>,
+    pub(crate) needs: Vec<StepNeed>,
+    /// Set if a policy of a bucket, table or queue that the run may write has a `Deny`.
+    pub(crate) has_denials: bool,
+    /// The policies of buckets that get a `Deny` which they lack today.
+    pub(crate) new_denials: Vec<SettingName>,
+    /// Set if a start has dropped the step of one of those. New keys and roles then wait for a later run.
+    pub(crate) withholds_access: bool,
     pub(crate) identities: Vec<PlannedIdentities>,
     /// See [`control::setup::SetupReport::kept`].
     pub(crate) kept: Vec<String>,
@@ -107,6 +133,8 @@ pub(crate) struct SetupPlanner<'a> {
     pub(crate) pruned_principals: BTreeSet<String>,
     /// The owners and names of the queues that get another policy.
     pub(crate) new_queue_policies: BTreeSet<(AccountId, String)>,
+    /// The policies of the file's queues before the run, by owner and name.
+    pub(crate) former_queue_policies: BTreeMap<(AccountId, String), String>,
     /// The kinds and names of what only one tenant of a cluster can have.
     claimed: BTreeSet<(&'static str, String)>,
 }
@@ -117,6 +145,12 @@ pub(crate) struct PlanSubject<'a> {
     pub(crate) kind: &'static str,
     pub(crate) name: &'a str,
     pub(crate) exists: bool,
+}
+
+/// The statements of a policy that deny.
+pub(crate) fn denials(policy: &str) -> Vec<Value> {
+    let tree: Value = serde_json::from_str(policy).unwrap_or_default();
+    items(&tree["Statement"]).into_iter().filter(|it| it["Effect"] == "Deny").collect()
 }
 
 impl FileTenant<'_> {
@@ -131,6 +165,13 @@ impl FileTenant<'_> {
         exists: bool,
     ) -> PlanSubject<'a> {
         PlanSubject { tenant: self, kind, name, exists }
+    }
+}
+
+impl PlanSubject<'_> {
+    pub(crate) fn setting(&self, field: &'static str) -> SettingName {
+        let account = self.tenant.account();
+        SettingName { account, kind: self.kind, name: self.name.to_owned(), field }
     }
 }
 
@@ -164,6 +205,7 @@ impl<'a> SetupPlanner<'a> {
             new_principals: BTreeSet::new(),
             pruned_principals: BTreeSet::new(),
             new_queue_policies: BTreeSet::new(),
+            former_queue_policies: BTreeMap::new(),
             claimed: BTreeSet::new(),
         }
     }
@@ -212,6 +254,10 @@ impl<'a> SetupPlanner<'a> {
         });
     }
 
+    pub(crate) fn add_need(&mut self, dependent: SettingName, needed: SettingName) {
+        self.plan.needs.push(StepNeed { dependent, needed });
+    }
+
     /// Notes that `subject` stays different from the file.
     pub(crate) fn keep(&mut self, subject: &PlanSubject<'_>, reason: &str) {
         let PlanSubject { tenant, kind, name, .. } = subject;
@@ -243,6 +289,7 @@ impl<'a> SetupPlanner<'a> {
         kind: PolicyKind<'_>,
     ) -> StepResult<Option<Policy>> {
         let Some(policy) = self.accept(path, Policy::parse(text, kind)) else { return Ok(None) };
+        self.plan.has_denials |= !matches!(kind, PolicyKind::Trust) && !denials(text).is_empty();
         let kv = &*self.control.kv;
         for principal in policy.principals() {
             let cause = match principal {

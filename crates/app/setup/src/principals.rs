@@ -3,10 +3,12 @@
 use serde_json::{Value, json};
 use tenancy::policy::{Policy, PolicyKind};
 
+use crate::accounts::OWN;
+
 /// The members of a principal that name tenants, users or roles.
 const NAMING_MEMBERS: [&str; 2] = ["AWS", "CanonicalUser"];
 
-fn items(value: &Value) -> Vec<Value> {
+pub(crate) fn items(value: &Value) -> Vec<Value> {
     match value {
         Value::Array(items) => items.clone(),
         Value::Null => Vec::new(),
@@ -95,6 +97,46 @@ pub(crate) fn drop_public(
     !public.is_empty()
 }
 
+/// Reduces the allows of a portable policy to services and the callers of its own tenant. Returns whether that changed it.
+pub(crate) fn confine_to_owner(policy: &mut Value) -> bool {
+    let before = items(&policy["Statement"]);
+    let after = Vec::from_iter(before.iter().cloned().filter_map(confined));
+    let has_changed = after != before;
+    if has_changed {
+        set_statements(policy, after);
+    }
+    has_changed
+}
+
+fn confined(mut statement: Value) -> Option<Value> {
+    if statement["Effect"] == "Deny" {
+        return Some(statement);
+    }
+    let principal = statement.get("Principal")?;
+    if principal == "*" || items(&principal["AWS"]).contains(&json!("*")) {
+        // A service has no account, and that of an unsigned request is `anonymous`.
+        let tests = &mut statement["Condition"]["StringEqualsIfExists"];
+        let mut keys = tests.as_object().into_iter().flat_map(|it| it.keys());
+        // Replacing a former test of this key could allow more.
+        if keys.any(|key| key.eq_ignore_ascii_case("aws:PrincipalAccount")) {
+            return None;
+        }
+        tests["aws:PrincipalAccount"] = OWN.into();
+        return Some(statement);
+    }
+    let members = statement.get_mut("Principal")?.as_object_mut()?;
+    members.retain(|member, names| {
+        let all = items(names);
+        let is_own = |name: &&Value| name.as_str().is_some_and(|it| account_in(it) == OWN);
+        let staying = Vec::from_iter(all.iter().filter(|it| member == "Service" || is_own(it)));
+        if staying.len() < all.len() {
+            *names = json!(staying);
+        }
+        !staying.is_empty()
+    });
+    (!members.is_empty()).then_some(statement)
+}
+
 /// A policy needs a statement, and a queue without a policy would admit more. So one that matches no caller remains.
 fn set_statements(policy: &mut Value, mut statements: Vec<Value>) {
     if statements.is_empty() {
@@ -142,6 +184,21 @@ mod tests {
             denial["Condition"] = json!({ "StringEquals": condition });
         }
         denial
+    }
+
+    #[test]
+    fn a_confined_policy_allows_only_services_and_its_own_tenant() {
+        let own = "arn:aws:iam::${account}:user/own";
+        let denial = statement("Deny", "Principal", &[GONE]);
+        let service = json!({ "Effect": "Allow", "Principal": { "Service": "s3.amazonaws.com" } });
+        let mut everyone = statement("Allow", "Principal", &["*"]);
+        let mixed = statement("Allow", "Principal", &[own, GONE]);
+        let foreign = statement("Allow", "Principal", &["${root_account}"]);
+        let mut policy = json!({ "Statement": [denial, service, everyone, mixed, foreign] });
+        assert!(confine_to_owner(&mut policy));
+        everyone["Condition"] = json!({ "StringEqualsIfExists": { "aws:PrincipalAccount": OWN } });
+        let left = statement("Allow", "Principal", &[own]);
+        assert_eq!(policy, json!({ "Statement": [denial, service, everyone, left] }));
     }
 
     #[test]

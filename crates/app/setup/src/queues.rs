@@ -131,6 +131,8 @@ impl SetupPlanner<'_> {
                 stored: found.map(|it| it.settings.clone()).unwrap_or_default(),
             };
             let policy = policies.entry(name.clone()).or_default();
+            let former = policy.clone().map(|text| ((tenant.account(), name.clone()), text));
+            self.former_queue_policies.extend(former);
             let settings = Box::pin(self.queue(&queue, setup, policy)).await?;
             if settings.redrive != queue.stored.redrive {
                 redriven.push((queue.path, valid));
@@ -141,6 +143,13 @@ impl SetupPlanner<'_> {
             let Some(redrive) = after.get(name.as_str()).and_then(|it| it.redrive.as_ref()) else {
                 continue;
             };
+            let former = stored.iter().find(|queue| queue.name == redrive.target);
+            if former.is_some_and(|it| !it.settings.takes_dead_letters_of(&name)) {
+                let of = |queue: &QueueName, field| {
+                    tenant.subject("queue", queue.as_str(), true).setting(field)
+                };
+                self.add_need(of(&name, REDRIVE), of(&redrive.target, REDRIVE_ALLOW));
+            }
             let target = after.get(redrive.target.as_str()).filter(|_| redrive.target != name);
             if !target.is_some_and(|it| it.takes_dead_letters_of(&name)) {
                 let cause = format!(

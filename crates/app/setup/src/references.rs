@@ -10,12 +10,12 @@ use bucket_rules::EventTarget;
 use control::Control;
 use serde_json::Value;
 use setup_file::{AwsDocument, BucketSetup, PolicyDocument, QueueSetup, TenantSetup};
-use tenancy::policy::PolicyKind;
+use tenancy::policy::{Policy, PolicyKind};
 use types::{BucketName, StorageClass};
 
 use crate::accounts::AccountNumbers;
 use crate::buckets::documents::LIFECYCLE;
-use crate::principals::{account_in, drop_principals, drop_public, is_entity};
+use crate::principals::{account_in, confine_to_owner, drop_principals, drop_public, is_entity};
 use crate::queues::{POLICY, REDRIVE, REDRIVE_ALLOW, admits_events};
 
 /// A tenant of an export.
@@ -42,8 +42,12 @@ struct PolicyMender<'a> {
     notes: &'a mut Vec<String>,
 }
 
-fn tree_of(policy: &PolicyDocument) -> Option<Value> {
+pub(crate) fn tree_of(policy: &PolicyDocument) -> Option<Value> {
     serde_json::from_str(&policy.text()).ok().filter(Value::is_object)
+}
+
+fn is_on(block: Option<&AwsDocument>, switch: &str) -> bool {
+    block.and_then(|it| it.get(switch)).is_some_and(|it| *it == true)
 }
 
 fn queue_named(arn: &Value) -> Option<&str> {
@@ -103,7 +107,14 @@ impl PolicyMender<'_> {
 }
 
 impl ExportedTenant {
-    pub(crate) fn drop_missing(&mut self, control: &Control, known: &KnownPrincipals) {
+    pub(crate) fn drop_missing(
+        &mut self,
+        control: &Control,
+        known: &KnownPrincipals,
+        arns: &BTreeMap<String, String>,
+    ) {
+        let restricted = self.restricted_buckets();
+        self.replace_ids(arns);
         self.mend_policies(known);
         self.mend_redrives();
         let mut buckets = std::mem::take(&mut self.setup.buckets);
@@ -114,6 +125,9 @@ impl ExportedTenant {
             self.mend_notification(control, &name, bucket);
             self.mend_lifecycle(&name, bucket);
             self.mend_public_policy(&name, bucket);
+            if restricted.contains(text) {
+                self.keep_restriction(&name, bucket);
+            }
         }
         self.setup.buckets = buckets;
     }
@@ -215,13 +229,10 @@ impl ExportedTenant {
 
     /// A public access block that came after a public policy would refuse that policy today.
     fn mend_public_policy(&mut self, name: &BucketName, bucket: &mut BucketSetup) {
-        let is_on = |block: &Option<AwsDocument>, switch: &str| {
-            block.as_ref().and_then(|it| it.get(switch)).is_some_and(|it| *it == true)
-        };
         // A run can lift the bucket's own block for a moment if the other switch keeps the bucket private.
-        let is_refused = is_on(&self.setup.public_access_block, "BlockPublicPolicy")
-            || (is_on(&bucket.public_access_block, "BlockPublicPolicy")
-                && !is_on(&bucket.public_access_block, "RestrictPublicBuckets"));
+        let is_refused = is_on(self.setup.public_access_block.as_ref(), "BlockPublicPolicy")
+            || (is_on(bucket.public_access_block.as_ref(), "BlockPublicPolicy")
+                && !is_on(bucket.public_access_block.as_ref(), "RestrictPublicBuckets"));
         let numbers = self.numbers;
         if is_refused
             && let Some(mut tree) = bucket.policy.as_ref().and_then(tree_of)
@@ -229,6 +240,37 @@ impl ExportedTenant {
         {
             self.notes.push(format!(
                 "bucket {name}: the public statements of its policy, which a public access block refuses"
+            ));
+            bucket.policy = Some(PolicyDocument::of_text(&tree.to_string()));
+        }
+    }
+
+    fn has_public_policy(&self, name: &BucketName, bucket: &BucketSetup) -> bool {
+        bucket.policy.as_ref().is_some_and(|policy| {
+            let text = self.numbers.fill_policy(policy);
+            Policy::parse(&text, PolicyKind::Bucket(name)).is_ok_and(|it| it.is_public())
+        })
+    }
+
+    /// The buckets whose policy grants nothing to other tenants, because it is public and a block restricts it.
+    fn restricted_buckets(&self) -> BTreeSet<String> {
+        let restricts = |block| is_on(block, "RestrictPublicBuckets");
+        let restricted = self.setup.buckets.iter().filter(|(text, bucket)| {
+            (restricts(self.setup.public_access_block.as_ref())
+                || restricts(bucket.public_access_block.as_ref()))
+                && BucketName::new(text).is_ok_and(|name| self.has_public_policy(&name, bucket))
+        });
+        restricted.map(|(text, _)| text.clone()).collect()
+    }
+
+    /// The block does not restrict a policy that the export has made private, so the policy itself must.
+    fn keep_restriction(&mut self, name: &BucketName, bucket: &mut BucketSetup) {
+        if !self.has_public_policy(name, bucket)
+            && let Some(mut tree) = bucket.policy.as_ref().and_then(tree_of)
+            && confine_to_owner(&mut tree)
+        {
+            self.notes.push(format!(
+                "bucket {name}: the grants of its policy to other tenants, which RestrictPublicBuckets suspends"
             ));
             bucket.policy = Some(PolicyDocument::of_text(&tree.to_string()));
         }

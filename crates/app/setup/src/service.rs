@@ -61,6 +61,22 @@ fn unread(failure: StepFailure) -> SetupError {
     SetupError::Unread(failure.into_refusal())
 }
 
+/// Notes that a start has read its file, and returns its duty.
+async fn note_start(
+    control: &Control,
+    digest: &str,
+    declared: &Declarations,
+) -> StepResult<StartDuty> {
+    let see = |history: &mut SetupHistory| {
+        history.reach(digest, FileStage::Seen);
+        // An operator has applied this file before the start. The next file is compared with it alone.
+        if history.duty(digest) == StartDuty::Done {
+            history.settings.forget_replaced(declared);
+        }
+    };
+    Ok(SetupHistory::change(control, &see).await?.duty(digest))
+}
+
 impl RunCause {
     fn terms(self) -> RunTerms {
         match self {
@@ -164,19 +180,18 @@ impl ClusterSetup {
     async fn attempt(&self, run: &mut FileRun<'_>) -> Result<RunEnd, SetupError> {
         let FileRun { control, setup, cause, digest, .. } = *run;
         let is_start = matches!(cause, RunCause::Start);
+        let mut declared = Declarations::of(&setup.file);
         if is_start {
-            let seen = SetupHistory::change(control, &|it| it.reach(digest, FileStage::Seen)).await;
-            match seen.map_err(unread)?.duty(digest) {
+            match note_start(control, digest, &declared).await.map_err(unread)? {
                 StartDuty::Apply => {}
                 duty => return Ok(RunEnd::Skipped(duty)),
             }
         }
         let mut plan = self.plan(control, setup, cause.terms()).await?;
-        let declared = Declarations::of(&setup.file);
         if is_start {
             // Read after the plan: a run drops a declaration before its first step, so no half-made bucket is kept.
             let history = SetupHistory::read(control).await.map_err(unread)?;
-            history.settings.keep_changes_by_hand(&mut plan, &declared);
+            history.settings.keep_changes_by_hand(&mut plan, &mut declared);
         }
         run.remaining = plan.changes().count();
         let renews = !is_start && run.remaining > 0;

@@ -62,6 +62,7 @@ impl SetupPlanner<'_> {
                 self.refuse(&path, format!("the file describes the tenant {} twice", found.id));
                 continue;
             }
+            let block = found.stored.as_ref().and_then(|it| it.public_access_block);
             let mut tenant = FileTenant {
                 label: label.cloned(),
                 path,
@@ -69,6 +70,7 @@ impl SetupPlanner<'_> {
                 numbers: AccountNumbers { own: found.id, root: self.control.root_account() },
                 exists: found.stored.is_some(),
                 settings: found.stored.clone().unwrap_or_default(),
+                blocked_policies: block.is_some_and(|it| it.blocks_policy),
             };
             self.set_settings(&mut tenant).await?;
             self.tenant_steps(&tenant, found).await?;

@@ -108,8 +108,14 @@ pub(crate) async fn transfer_identities(
             .document(body.clone())
     };
     let reply = server.send(request).await?;
-    let result: ImportResult =
+    let mut result: ImportResult =
         serde_json::from_slice(&reply.body).map_err(|_| server.fault(S3Error::Malformed))?;
+    // Between two Undercrofts each entry can be carried over once its cause is mended, so a refusal is a difference.
+    for (kind, problems) in std::mem::take(&mut result.failed) {
+        for ImportProblem { name, message } in problems {
+            findings.add(Severity::Differs, &message, &shown(&kind, &name));
+        }
+    }
     report(job, &result, mode, findings);
     for note in &transfer.notes {
         findings.add(Severity::Left, "it stays behind", note);

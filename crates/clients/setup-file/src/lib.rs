@@ -6,6 +6,7 @@
 //! Not here: the meaning of AWS's documents, and the comparison with a cluster (crate `setup`).
 
 mod accounts;
+mod callers;
 mod faults;
 mod model;
 mod reader;
@@ -13,6 +14,7 @@ mod syntax;
 mod values;
 
 pub use accounts::replace_account;
+pub use callers::{replace_caller_ids, tests_account, tests_caller_id};
 pub use faults::{FieldPath, FileFault, FileLines, RefusedFile};
 pub use model::{
     BucketSetup, GroupSetup, KeySetup, PolicySetup, ProviderSetup, QueueSetup, QuotaSetup,

@@ -13,11 +13,14 @@ use iam::{ImportedKind, ImportedName};
 use minio_forms::identities::{
     GROUPS, IdentityTransfer, ImportProblem, ImportResult, KEYS, POLICIES, PROVIDERS, ROLES, USERS,
 };
-use setup_file::TenantSetup;
+use setup_file::{TenantSetup, tests_account, tests_caller_id};
 
 use super::import::terms_of;
 use crate::call::{AdminCall, AdminReply, parse_json};
 use crate::error::{AdminError, AdminResult};
+
+const UNBOUND: &str = "a condition of its policy names callers by an id or an account number that only the source has, \
+    so it is not copied, and an earlier copy stays as it is: test a whole ARN with aws:PrincipalArn instead";
 
 /// No tenant can read its secrets again, so this needs an operator. The operation writes the audit record.
 pub(super) async fn export(call: &AdminCall<'_>) -> AdminResult<AdminReply> {
@@ -47,6 +50,11 @@ pub(super) async fn import(call: &AdminCall<'_>) -> AdminResult<AdminReply> {
         Some("true") => new_access(&wanted, &stored),
         _ => BTreeSet::new(),
     };
+    let former = transfer.source.rsplit(':').next().filter(|it| *it != account.to_string());
+    let unbound = wanted.iter().filter(|(_, state)| names_source(state, former));
+    let unbound = Vec::from_iter(unbound.map(|(entry, _)| entry.clone()));
+    let disabled = wanted.iter().filter(|it| stored.contains_key(it.0) && is_disabled_key(it.1));
+    let disabled = Vec::from_iter(disabled.map(|(entry, _)| entry.clone()));
     stored.retain(|entry, _| !wanted.contains_key(entry));
     let mut result = ImportResult { knows_modes: true, ..ImportResult::default() };
     // A change of this key would lock the mirror out halfway.
@@ -58,6 +66,17 @@ pub(super) async fn import(call: &AdminCall<'_>) -> AdminResult<AdminReply> {
             &own_key,
             "it stays as it is, because the mirror signs with it",
         );
+    }
+    // A revocation must not wait for its user, so it precedes the refusals, which spread to all that needs them.
+    for entry in disabled.iter().filter(|_| !unbound.is_empty()) {
+        if let Some(state) = wanted.remove(entry) {
+            reconciler.put(entry, &state).await?;
+        }
+    }
+    for entry in &unbound {
+        if wanted.remove(entry).is_some() {
+            reconciler.refuse(entry, UNBOUND);
+        }
     }
     // A role that is held back is created without its trust, so that policies can name it.
     wanted.retain(|entry, _| entry.kind == ImportedKind::Role || !held.contains(entry));
@@ -73,6 +92,21 @@ pub(super) async fn import(call: &AdminCall<'_>) -> AdminResult<AdminReply> {
         }
     }
     Ok(AdminReply::json(&result))
+}
+
+fn is_disabled_key(state: &IdentityState) -> bool {
+    matches!(state, IdentityState::Key(key) if key.settings.is_disabled == Some(true))
+}
+
+/// Whether a policy of the entry would miss the callers that it means. `former` is the source's account, if it differs.
+fn names_source(state: &IdentityState, former: Option<&str>) -> bool {
+    let texts = match state {
+        IdentityState::Key(key) => Vec::from_iter(key.settings.policy.iter().flatten()),
+        IdentityState::Entity(it) => Vec::from_iter(it.document.iter().chain(it.inline.values())),
+    };
+    texts.into_iter().filter_map(|text| serde_json::from_str(text).ok()).any(|policy| {
+        tests_caller_id(&policy) || former.is_some_and(|number| tests_account(&policy, number))
+    })
 }
 
 /// The keys and roles through which no client can act yet. The mirror holds them back while a bucket lacks its policy.

@@ -26,8 +26,8 @@ use self::stored::StoredBucket;
 pub(crate) use self::stored::export;
 use crate::faces::FaceRequest;
 use crate::failure::{StepFailure, StepResult};
-use crate::plan::{FileTenant, PlanSubject, SetupPlanner, StepAction, StepPhase};
-use crate::queues::{QueuePolicies, admits_events};
+use crate::plan::{FileTenant, PlanSubject, SetupPlanner, StepAction, StepPhase, denials};
+use crate::queues::{POLICY, QueuePolicies, admits_events};
 use crate::tenants::{block_document, limits_of};
 
 /// One bucket of the file.
@@ -50,6 +50,13 @@ fn has_object_lock(documents: &BTreeMap<&'static str, AwsDocument>) -> bool {
     documents.get(OBJECT_LOCK.field).is_some_and(|it| !it.is_empty())
 }
 
+fn block_in(document: Option<&AwsDocument>) -> PublicAccessBlock {
+    match document.map(|it| PUBLIC_ACCESS_BLOCK.read(it)) {
+        Some(Ok(Some(BucketSetting::PublicAccessBlock(block)))) => block,
+        _ => PublicAccessBlock::default(),
+    }
+}
+
 fn object(value: Value) -> AwsDocument {
     if let Value::Object(members) = value { members } else { Map::new() }
 }
@@ -69,11 +76,7 @@ impl FileBucket<'_> {
     /// The bucket's own public access block after the run.
     fn block(&self) -> PublicAccessBlock {
         let field = PUBLIC_ACCESS_BLOCK.field;
-        let document = self.wanted.get(field).or(self.stored.documents.get(field));
-        match document.map(|it| PUBLIC_ACCESS_BLOCK.read(it)) {
-            Some(Ok(Some(BucketSetting::PublicAccessBlock(block)))) => block,
-            _ => PublicAccessBlock::default(),
-        }
+        block_in(self.wanted.get(field).or(self.stored.documents.get(field)))
     }
 
     /// The stored notification, unless the run changes or removes it.
@@ -242,6 +245,7 @@ impl SetupPlanner<'_> {
             }
             _ => kind.field,
         };
+        self.add_setting_needs(bucket, &wanted);
         match self.obstacle(bucket, &wanted, queues).await? {
             Some(cause) => self.refuse(&path, cause),
             None => self.add(
@@ -252,6 +256,39 @@ impl SetupPlanner<'_> {
             ),
         }
         Ok(())
+    }
+
+    fn add_setting_needs(&mut self, bucket: &FileBucket<'_>, wanted: &BucketSetting) {
+        let subject = &bucket.subject;
+        let account = subject.tenant.account();
+        if let BucketSetting::ObjectLock(_) = wanted {
+            self.add_need(subject.setting(OBJECT_LOCK.field), subject.setting(VERSIONING.field));
+        }
+        let BucketSetting::Notification(rules) = wanted else { return };
+        for target in rules.by_target().keys() {
+            if let EventTarget::Queue(name) = target
+                && let Some(policy) = self.former_queue_policies.get(&(account, name.clone()))
+                && !admits_events(self.control, account, name, policy, &bucket.name)
+            {
+                let needed = subject.tenant.subject("queue", name, true).setting(POLICY);
+                self.add_need(subject.setting(NOTIFICATION.field), needed);
+            }
+        }
+    }
+
+    /// A public policy needs the change of each block that refuses it today, and of one that its own steps write.
+    fn add_public_needs(&mut self, bucket: &FileBucket<'_>) {
+        let subject = &bucket.subject;
+        let tenant = subject.tenant;
+        let field = PUBLIC_ACCESS_BLOCK.field;
+        let stored = block_in(bucket.stored.documents.get(field));
+        if stored.blocks_policy || bucket.block().blocks_policy {
+            self.add_need(subject.setting("policy"), subject.setting(field));
+        }
+        if tenant.blocked_policies {
+            let owner = tenant.subject("tenant", tenant.label.as_deref().unwrap_or("root"), true);
+            self.add_need(subject.setting("policy"), owner.setting(field));
+        }
     }
 
     /// The reason for which the face would refuse a valid setting in the state that the earlier steps leave.
@@ -424,9 +461,16 @@ impl SetupPlanner<'_> {
         let path = bucket.path.join("policy");
         let policy = self.check_policy(&path, &text, PolicyKind::Bucket(&bucket.name)).await?;
         let Some(policy) = policy.filter(|_| !is_stored) else { return Ok(()) };
+        let former = denials(stored.unwrap_or_default());
+        if denials(&text).iter().any(|denial| !former.contains(denial)) {
+            self.plan.new_denials.push(subject.setting("policy"));
+        }
         let request = FaceRequest::bucket(Method::PUT, &bucket.name, Some("policy"));
         let put = StepAction::Send(request.body(text));
         let block = bucket.block();
+        if policy.is_public() {
+            self.add_public_needs(bucket);
+        }
         if policy.is_public()
             && subject.tenant.settings.public_access_block.is_some_and(|it| it.blocks_policy)
         {

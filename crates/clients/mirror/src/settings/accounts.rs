@@ -2,7 +2,7 @@
 
 use http::Method;
 use serde_json::Value;
-use setup_file::replace_account;
+use setup_file::{replace_account, tests_account, tests_caller_id};
 use xml::Element;
 
 use super::document::SettingDocument;
@@ -13,8 +13,6 @@ use crate::stores::server::{ServerStore, concerns_all};
 
 /// The elements of settings that hold an ARN. The others are their owner's text.
 const ARN_ELEMENTS: [&str; 3] = ["Queue", "Topic", "KMSMasterKeyID"];
-/// The ids of users and of roles begin so. A copied identity has another id.
-const ID_PREFIXES: [&str; 2] = ["AIDA", "AROA"];
 
 /// The accounts of the two keys.
 pub(crate) struct AccountMove {
@@ -74,15 +72,9 @@ impl AccountMove {
 
     /// Whether a condition of a moved policy still means callers of the source: by an id, or by a pattern that is no ARN.
     pub(super) fn names_source(&self, moved: &SettingDocument) -> bool {
-        let operators = moved.statements().iter().filter_map(|it| it["Condition"].as_object());
-        let tests = operators.flat_map(|it| it.values()).filter_map(Value::as_object);
-        tests.flatten().any(|(key, values)| {
-            let key = key.to_lowercase();
-            let values = values.to_string();
-            let has_id = key == "aws:userid" && ID_PREFIXES.iter().any(|it| values.contains(it));
-            let has_number = self.source != self.target && values.contains(&self.source);
-            has_id || (has_number && key.starts_with("aws:"))
-        })
+        let SettingDocument::Json(policy) = moved else { return false };
+        tests_caller_id(policy)
+            || (self.source != self.target && tests_account(policy, &self.source))
     }
 }
 

@@ -245,6 +245,27 @@ class Files(SetupCase):
         service(second, "s3").put_object(Bucket="secret", Key="cat", Body=b"cat")
         self.assertEqual([reads(second, key(name), "secret") for name in ("app", "gone")], [True, False])
 
+    def test_an_export_keeps_a_restriction_and_a_deny_by_id(self) -> None:
+        first = self.started("first")
+        shared = allow("s3:GetObject", {"AWS": "*"}, "arn:aws:s3:::shared/www/*")
+        shared["Statement"] += allow("s3:GetObject", {"AWS": ["123456789012", named("own")["AWS"]]}, "arn:aws:s3:::shared/*")["Statement"]
+        acme = {"keys": [{"id": "acme", "secret": SECRET}]}
+        users = {"intern": user("intern"), "own": user("own", policies=[])}
+        self.apply(first, {"users": users, "tenants": {"123456789012": acme}, "buckets": {"shared": {"public_access_block": {}, "policy": shared}}})
+        intern = service(first, "iam").get_user(UserName="intern")["User"]["UserId"]
+        by_id = {name: {"policy": deny_reads(name, "*", Condition={"StringLike": {"aws:userid": it}})} for name, it in [("exact", intern), ("pattern", "AIDA*")]}
+        self.apply(first, {"public_access_block": {"BlockPublicPolicy": True, "RestrictPublicBuckets": True}, "buckets": by_id})
+        exported = first.run("export", "--secrets")
+        self.assertRegex(exported.stderr, "bucket shared: the grants of its policy to other tenants")
+        self.assertEqual(re.findall(r"(\w+): the id in its condition", exported.stderr), ["pattern"])
+        second = self.started("second")
+        self.apply(second, exported.stdout)
+        for machine in (first, second):
+            for name in ("shared", "exact"):
+                service(machine, "s3").put_object(Bucket=name, Key="cat", Body=b"cat")
+            self.assertEqual([name for name in ("acme", "intern", "own") if reads(machine, key(name), "shared")], ["intern", "own"])
+            self.assertFalse(reads(machine, key("intern"), "exact"))
+
     def test_a_wrong_file_is_refused_whole_with_line_and_cause(self) -> None:
         machine = self.started()
         head = '[buckets.early]\n[users.early]\n[tenants.early]\n'
@@ -438,6 +459,46 @@ class Starts(SetupCase):
         self.assertEqual((acme["email"], acme["public_access_block"]["BlockPublicPolicy"]), ("edition-2@example.com", True))
         self.assertIn("bucket site: it was changed", str(machine.status()["notes"]))
 
+    def test_a_start_keeps_the_settings_that_need_a_kept_one(self) -> None:
+        def site(name: str, folder: str) -> Document:
+            return {"public_access_block": {}, "policy": allow("s3:GetObject", {"AWS": "*"}, f"arn:aws:s3:::{name}/{folder}/*")}
+
+        def content(folder: str) -> Document:
+            acme = {"public_access_block": {}, "buckets": {"acme": site("acme", folder)}}
+            return {"buckets": {"assets": site("assets", folder), "pay": {}}, "queues": {"jobs": {"Attributes": {"Policy": {}}}}, "tenants": {"acme": acme}}
+
+        machine = self.started_with(content("a"))
+        block = {"BlockPublicPolicy": True}
+        service(machine, "s3").put_object(Bucket="pay", Key="cat", Body=b"cat")
+        service(machine, "s3").put_public_access_block(Bucket="assets", PublicAccessBlockConfiguration=block)
+        only_root = {"Attributes": {"Policy": allow("sqs:*", {"AWS": "${account}"}, "*")}}
+        self.apply(machine, {"queues": {"jobs": only_root}, "tenants": {"acme": {"public_access_block": block}}})
+        later = content("b") | {"users": {"intern": user("intern")}}
+        later["buckets"]["pay"] = {"policy": deny_reads("pay", named("intern")), "notification": events_to("jobs")}
+        self.restart(machine, later)
+        self.assertNotIn("set-up", str(machine.status()["problems"]))
+        self.assertEqual(str(machine.status()["notes"]).count("is not set, because"), 3)
+        self.assertEqual((works(machine, key("intern")), reads(machine, key("intern"), "pay")), (True, False))
+
+        # The policy that stays out has a Deny, so the new key waits until a start can set it.
+        later["users"]["late"] = user("late")
+        later["buckets"]["assets"]["policy"]["Statement"] += deny_reads("assets", named("late"))["Statement"]
+        self.restart(machine, later)
+        self.assertFalse(works(machine, key("late")))
+        service(machine, "s3").delete_public_access_block(Bucket="assets")
+        service(machine, "s3").put_object(Bucket="assets", Key="cat", Body=b"cat")
+        self.restart(machine, later | {"revision": 2})
+        self.assertEqual((works(machine, key("late")), reads(machine, key("late"), "assets")), (True, False))
+
+    def test_a_start_returns_from_a_file_that_was_applied_before_its_start(self) -> None:
+        private = {"buckets": {"site": {"public_access_block": {}, "policy": {}}}}
+        public = {"buckets": {"site": {"public_access_block": {}, "policy": allow("s3:GetObject", {"AWS": "*"}, "arn:aws:s3:::site/*")}}}
+        machine = self.started_with(private)
+        self.apply(machine, public)
+        self.restart(machine, public)
+        self.restart(machine, private | {"revision": 2})
+        self.assertRaisesRegex(ClientError, "NoSuchBucketPolicy", service(machine, "s3").get_bucket_policy, Bucket="site")
+
 
 class UnfinalizedMachine(Machine):
     """As the former release, it keeps to format 3 and has no set-up file."""
@@ -548,6 +609,23 @@ class Mirrors(SetupCase):
         self.assertEqual([works(target, it) for it in (key("app"), key("app", OTHER_SECRET), key("gone"))], [False, True, False])
         self.assertEqual(code, 1, findings)
         self.assertIn("key leaver", findings)
+
+    def test_a_deny_by_id_moves_or_withholds_its_users(self) -> None:
+        source = self.started("source")
+        target = self.started("target")
+        source.attempt("operator", "add", "--root")
+        groups = {"intern": "exact", "guest": "pattern"}
+        users = {name: user(name, groups=[group]) for name, group in groups.items()} | {"app": user("app")}
+        self.apply(source, {"groups": {name: {} for name in groups.values()}, "users": users, "buckets": {"pay": {}}})
+        service(source, "s3").put_object(Bucket="pay", Key="cat", Body=b"cat")
+        iam = service(source, "iam")
+        for group, pattern in [("exact", iam.get_user(UserName="intern")["User"]["UserId"]), ("pattern", iam.get_user(UserName="guest")["User"]["UserId"] + "*")]:
+            denial = {"Effect": "Deny", "Action": "s3:GetObject", "Resource": "*", "Condition": {"StringLike": {"aws:userid": pattern}}}
+            iam.put_group_policy(GroupName=group, PolicyName="deny", PolicyDocument=json.dumps({"Version": "2012-10-17", "Statement": [denial]}))
+        code, findings = self.mirror(source, target)
+        self.assertEqual((code, [name for name in users if works(target, key(name))]), (1, ["intern", "app"]), findings)
+        self.assertEqual([name for name in users if reads(target, key(name), "pay")], ["app"])
+        self.assertIn("group pattern", findings)
 
     def test_a_deny_binds_the_copied_users(self) -> None:
         source = self.started("source")
