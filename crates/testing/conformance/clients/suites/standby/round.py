@@ -1,12 +1,13 @@
 """A pair of sites with its ledger, and the checks that the model and the stories of mistakes share."""
 
+import functools
 import math
 import random
 import time
 from contextlib import AbstractContextManager
 
 from .client import Client, Refused
-from .ledger import MARKER, Ledger, State
+from .ledger import MARKER, ROOT, Ledger, State
 from .pair import Pair
 from .site import Site
 from .survey import RESCUED, Survey
@@ -77,11 +78,12 @@ class Round:
         assert not gone, f"{site.name} has not kept {len(gone)} of {len(wanted)} writes: {sorted(gone.items())[:6]}"
 
     def expect_no_writes(self, site: Site, primary: Site) -> None:
-        """Each API refuses, and names the primary."""
-        for step in (put_new_object, Work.transfer, Work.create_bucket, Work.create_table, Work.create_queue, Work.create_user):
+        """Each API refuses, and names the primary. A replaced site may not know the other tenants."""
+        creations = (Work.create_bucket, Work.create_table, Work.create_queue, Work.create_user)
+        for step in (put_new_object, Work.transfer, *(functools.partial(it, tenant=ROOT) for it in creations)):
             try:
                 step(self.work(site))
             except Refused as refusal:
                 assert self.pair.lines[primary].url in str(refusal), refusal
             else:
-                raise AssertionError(f"{site.name} has taken a write: {step.__name__}")
+                raise AssertionError(f"{site.name} has taken a write: {step}")

@@ -244,8 +244,8 @@ class Work:
             self.site.ask("tenant", "create", name)
             self.ledger.roots[name] = self.site.new_key(f"--tenant={name}")
 
-    def create_user(self) -> Fact:
-        user = Fact(self.any_tenant(), "user", new_name("user"))
+    def create_user(self, tenant: str | None = None) -> Fact:
+        user = Fact(tenant or self.any_tenant(), "user", new_name("user"))
         with self.recording({user: "exists"}):
             self.client(user.tenant).iam("CreateUser", UserName=user.holder)
         return user
@@ -276,8 +276,8 @@ class Work:
             with self.recording({policy: None}):
                 self.client(policy.tenant).iam("DeleteUserPolicy", UserName=policy.holder, PolicyName=policy.key)
 
-    def create_queue(self) -> None:
-        queue = Fact(self.any_tenant(), "queue", new_name("queue"))
+    def create_queue(self, tenant: str | None = None) -> None:
+        queue = Fact(tenant or self.any_tenant(), "queue", new_name("queue"))
         timeout = str(self.chance.randint(1, 999))
         with self.recording({queue: timeout}):
             self.client(queue.tenant).queues("CreateQueue", QueueName=queue.holder, Attributes={"VisibilityTimeout": timeout})
