@@ -146,7 +146,7 @@ impl StandbyFace {
         self.config.gate.report_change(&ChangeEvent {
             operator: key.id.as_str(),
             operation: "become_standby",
-            target: "",
+            target: &format!("primary={}", call.cluster()),
             context: &exchange.info().context(self.config.clock.now()),
             error: answer.as_ref().err().map(|error| format!("{:?}", error.kind())).as_deref(),
         });

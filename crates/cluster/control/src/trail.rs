@@ -14,6 +14,8 @@ const TARGET_FIELDS: &str = "tenant kind name id user group role policies groups
                              size objects requests bandwidth \
                              bucket class path file tier geometry filter label all_tenants keyring trust_users trust_tenants trust_provider \
                              since prices currency keeps_deleted revives dry_run prune only_identities accept_incomplete keep_deleted_secs";
+/// A site's address has no path. Other operations' `to` may be a webhook, whose path is a secret.
+const SITE_FIELDS: &str = "to own_url";
 /// The longest value of one argument in a report.
 const VALUE_MAX_CHARS: usize = 256;
 /// Operations that change nothing, although they have no route with `GET`.
@@ -55,7 +57,7 @@ impl Control {
             gate: &self.gate,
             operator,
             operation,
-            target: target(&request.arguments()),
+            target: target(operation, &request.arguments()),
             context,
             error: Some("Interrupted".to_owned()),
         });
@@ -86,7 +88,7 @@ pub(crate) fn without_secret(text: &str) -> &str {
 }
 
 /// Pairs such as `tenant="acme" name="alice"`, with each value as JSON.
-fn target(arguments: &Value) -> String {
+fn target(operation: &str, arguments: &Value) -> String {
     let pair = |field: &str| {
         let value = arguments.get(field)?.to_string();
         // For a tenant's setting, `false` is a change too.
@@ -95,7 +97,9 @@ fn target(arguments: &Value) -> String {
         let value = without_secret(&value);
         (!is_default).then(|| format!("{field}={value:.VALUE_MAX_CHARS$}"))
     };
-    TARGET_FIELDS.split_whitespace().filter_map(pair).collect::<Vec<_>>().join(" ")
+    let of_site = if matches!(operation, "add_site" | "change_site") { SITE_FIELDS } else { "" };
+    let fields = TARGET_FIELDS.split_whitespace().chain(of_site.split_whitespace());
+    fields.filter_map(pair).collect::<Vec<_>>().join(" ")
 }
 
 #[cfg(test)]
@@ -110,9 +114,14 @@ mod tests {
             "name": "a\nb", "tenant": null, "policies": ["admin"], "forced": false, "uses_acls": false,
             "document": "{}", "to": "postgres://user:secret@host",
         });
-        assert_eq!(target(&arguments), r#"name="a\nb" policies=["admin"] uses_acls=false"#);
-        assert_eq!(target(&json!({ "url": "https://user:secret@host" })), "url=(hidden)");
-        assert_eq!(target(&json!({ "id": "é".repeat(999) })).chars().count(), 3 + VALUE_MAX_CHARS);
+        assert_eq!(target("move", &arguments), r#"name="a\nb" policies=["admin"] uses_acls=false"#);
+        assert_eq!(target("", &json!({ "url": "https://user:secret@host" })), "url=(hidden)");
+        assert_eq!(
+            target("", &json!({ "id": "é".repeat(999) })).chars().count(),
+            3 + VALUE_MAX_CHARS
+        );
+        let arguments = json!({ "to": "https://b", "own_url": "https://u:p@a", "secret_key": "s" });
+        assert_eq!(target("add_site", &arguments), r#"to="https://b" own_url=(hidden)"#);
     }
 
     #[test]

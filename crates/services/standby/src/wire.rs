@@ -112,6 +112,11 @@ impl CallHead {
         &self.signer
     }
 
+    /// The calling cluster.
+    pub fn cluster(&self) -> ClusterId {
+        self.from
+    }
+
     /// The length of the body, at most [`BODY_BYTES_MAX`].
     pub fn body_len(&self) -> usize {
         self.body_len

@@ -179,6 +179,10 @@ impl AddSiteArgs {
     fn run(self) -> anyhow::Result<()> {
         let key = RemoteKey::of_file(&self.key_file)?.credentials;
         ensure!(key.session_token.is_none(), "give a root key, not a temporary one");
+        output::progress(
+            "The root keys in the other cluster's configuration stay valid. They become root keys of this cluster's root \
+             tenant: there at once, and here after a switchover.",
+        );
         self.call.run(AddSite {
             to: SecretUrl(self.to),
             own_url: self.own_url.map(SecretUrl),
