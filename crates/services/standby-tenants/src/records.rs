@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use aws_lc_rs::digest::{SHA256, digest};
+use keys::TokenHash;
 use kv::control::{self, ControlKind, TENANT};
 use kv::{Cursor, Entry, Key, KeyRange, Kv, KvError, Reader};
 use serde_json::{Map, Value};
@@ -16,7 +16,6 @@ use crate::kinds::{FOLLOWED, FollowedKind, OwnerPlace, RecordForm};
 use crate::wire::{AccountRange, Scope};
 
 pub(crate) const LAST_ACCOUNT: u64 = 999_999_999_999;
-const DIGEST_BYTES: usize = 16;
 
 /// A JSON object. Its fields are sorted, so equal objects have equal texts.
 pub(crate) type JsonRecord = Map<String, Value>;
@@ -158,8 +157,9 @@ pub(crate) async fn tenants_from(
     Ok(tenants)
 }
 
+/// SHA-256, as for a token, because a record may hold a secret.
 pub(crate) fn digest_of(portable: &str) -> String {
-    hex::encode(&digest(&SHA256, portable.as_bytes()).as_ref()[..DIGEST_BYTES])
+    TokenHash::of(portable).to_string()
 }
 
 /// The key of a control record is text.
