@@ -125,11 +125,12 @@ async fn a_removal_waits_for_an_earlier_transfer_and_other_writes_do_not() {
 
 #[tokio::test]
 async fn unreadable_versions_are_named_and_leave_the_standbys_copies() {
-    let mut pair = Pair::new().await;
+    let mut pair = Pair::unpaired(0, TUNING).await;
     let key_name = "books".parse().expect("a name");
     for site in [&pair.primary, &pair.standby] {
         site.engine.bucket_keys().create_named(account(), &key_name).await.expect("a key");
     }
+    pair.pair().await;
     pair.primary.create("photos", BucketSetup::default()).await;
     let old = content(SMALL, 1);
     pair.primary.put("photos", "0", &old).await;

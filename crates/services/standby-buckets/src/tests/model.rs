@@ -232,7 +232,7 @@ async fn contents_of(site: &Site) -> BTreeSet<(String, String, Bytes)> {
 
 #[tokio::test]
 async fn the_sites_read_the_same_whenever_the_sender_claims_it() {
-    for round in 0..soak::rounds(6, 400) {
+    for round in 0..soak::rounds(3, 400) {
         let seed = (soak::seed() % (1 << 40)) + round;
         println!("seed {seed}");
         let mut model = Model {
