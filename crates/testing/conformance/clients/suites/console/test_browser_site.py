@@ -44,6 +44,8 @@ class Sites(unittest.TestCase):
             pair.found()
             round = Round(pair, seed=0)
             pair.primary.ask("operator", "add", "--root")
+            first = self.open(browser, round, pair.primary)
+            self.assert_shows(first, "unpaired", "This cluster has no standby")
             work = round.work()
             doomed = work.create_table("invoices")
             work.client().s3("POST", "traffic/unfinished", uploads="")
@@ -53,7 +55,6 @@ class Sites(unittest.TestCase):
             pair.catch_up(pair.standby)
             urls = {site.name: line.url for site, line in pair.lines.items()}
 
-            first = self.open(browser, round, pair.primary)
             self.assert_shows(first, "primary", "takes writes", "of writes, at most", "Only at this site", "traffic", urls["B"])
             expect(first.page.locator("#read-only")).to_be_hidden()
             second = self.open(browser, round, pair.standby)
