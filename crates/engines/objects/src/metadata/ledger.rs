@@ -241,11 +241,17 @@ impl Ledger {
             lineage.noncurrent_since = Some(since);
         }
         let mut new = new.placed(id, lineage);
-        let ReplicationFacts { cause, written_under, revived_at, received_in, .. } = self.new_facts();
+        let ReplicationFacts { cause, written_under, revived_at, received_in, .. } =
+            self.new_facts();
         match &mut new {
             Version::Object(object) => {
-                object.replication =
-                    ReplicationFacts { cause, written_under, revived_at, received_in, ..object.replication };
+                object.replication = ReplicationFacts {
+                    cause,
+                    written_under,
+                    revived_at,
+                    received_in,
+                    ..object.replication
+                };
                 object.snapshot = self.new_head();
                 self.attach(place, object, bytes);
             }
@@ -384,7 +390,11 @@ impl Ledger {
     }
 
     /// The bucket is unchanged, and the key has got no version.
-    pub(crate) fn key_unchanged(&mut self, place: Place<'_>, key: &KeyState) -> Result<(), Failure> {
+    pub(crate) fn key_unchanged(
+        &mut self,
+        place: Place<'_>,
+        key: &KeyState,
+    ) -> Result<(), Failure> {
         self.bucket_unchanged(&key.bucket)?;
         match &key.head {
             Some(head) => {

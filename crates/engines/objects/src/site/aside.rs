@@ -96,9 +96,10 @@ impl VersionMove<'_> {
         let (id, naming) = match (id, self.stored.version.lineage().naming) {
             (AsideId::Own, naming @ VersionNaming::Foreign(_)) => (own, naming),
             (AsideId::Own, _) => (own, VersionNaming::Id),
-            (AsideId::New, _) => {
-                (version::ordered_id(version::time_of(own), engine.new_version()), VersionNaming::Id)
-            }
+            (AsideId::New, _) => (
+                version::ordered_id(version::time_of(own), engine.new_version()),
+                VersionNaming::Id,
+            ),
         };
         let mut moved = self.stored.version.clone();
         let mut bytes = Bytes::new();
@@ -211,7 +212,12 @@ impl BucketCopy {
         if let Some(kept) = all.iter().rfind(is_open) {
             let name = hidden_name(kept.bucket)?;
             let directory_revision = Revision::default();
-            return Ok(Some(BucketRef { name, id: kept.bucket, directory_revision, ..self.bucket.clone() }));
+            return Ok(Some(BucketRef {
+                name,
+                id: kept.bucket,
+                directory_revision,
+                ..self.bucket.clone()
+            }));
         }
         let kept = KeptBucket {
             v: control::FORMAT_VERSION,
@@ -234,7 +240,11 @@ impl BucketCopy {
 }
 
 /// Two calls that both miss the collector choose the same number, so one of them conflicts.
-fn plan_collector(kept: &KeptBucket, source: &BucketState, now: UnixMillis) -> Result<Batch, Failure> {
+fn plan_collector(
+    kept: &KeptBucket,
+    source: &BucketState,
+    now: UnixMillis,
+) -> Result<Batch, Failure> {
     let flags = BucketFlags {
         versioning: Versioning::Enabled,
         has_lock: source.flags.has_lock,
@@ -243,7 +253,8 @@ fn plan_collector(kept: &KeptBucket, source: &BucketState, now: UnixMillis) -> R
         ..BucketFlags::default()
     };
     let name = hidden_name(kept.bucket)?;
-    let record = Bucket { name, owner: kept.account, created_at: now, class: StorageClass::STANDARD, flags };
+    let record =
+        Bucket { name, owner: kept.account, created_at: now, class: StorageClass::STANDARD, flags };
     let key = bucket::key(Home::of(kept.bucket));
     let mut batch = Batch::default();
     // The source keeps its tenant from being deleted.

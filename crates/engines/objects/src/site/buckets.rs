@@ -128,7 +128,8 @@ impl Engine {
     ) -> Result<Batch, SiteError> {
         let facts = found.record.flags.site;
         let is_known = facts.term == term_of(site);
-        let cause = cause.unwrap_or(if is_known { KeepingCause::Deleted } else { KeepingCause::Unsent });
+        let cause =
+            cause.unwrap_or(if is_known { KeepingCause::Deleted } else { KeepingCause::Unsent });
         let mut batch = match facts.mark {
             _ if found.entry.is_internal => return Err(SiteError::NameTaken(found.record.name)),
             SiteMark::Following => self.plan_keeping(site, found, cause).await?,
@@ -170,11 +171,13 @@ impl Description<'_> {
         if flags.site.mark == SiteMark::Following && found.identity() == self.identity {
             check_order(&flags.site, term_of(self.site), self.as_of)?;
             let sent = self.sent.record.flags;
-            let loses_versions = sent.versioning == Versioning::Off && flags.versioning != Versioning::Off;
+            let loses_versions =
+                sent.versioning == Versioning::Off && flags.versioning != Versioning::Off;
             let loses_locks = flags.has_lock && !sent.has_lock;
             if !(loses_versions || loses_locks || flags.is_filling) {
                 let found = &found;
-                let update = |reader: Arc<dyn Reader>| async move { self.update(&*reader, found).await };
+                let update =
+                    |reader: Arc<dyn Reader>| async move { self.update(&*reader, found).await };
                 return kv::read_snapshot(&*engine.inner.kv, update).await;
             }
             // Neither can be turned off, so this bucket has a history that the primary lacks.
@@ -222,7 +225,11 @@ impl Description<'_> {
         }
         batch.guard(Guard::Absent(bucket::key(home)));
         let has_access = self.sent.access != BucketAccess::default();
-        directory::claim(&mut batch, &record.name, &BucketEntry { has_access, ..new_entry(id, &record) })?;
+        directory::claim(
+            &mut batch,
+            &record.name,
+            &BucketEntry { has_access, ..new_entry(id, &record) },
+        )?;
         if has_access {
             sharing::put(&mut batch, id, &self.sent.access)?;
         }
@@ -245,7 +252,10 @@ impl Description<'_> {
             || plan_quota(reader, &listed, quota, &mut record, &mut ledger).await?;
         let mut batch = self.plan_settings(home, &mut record, ledger).await?;
         let access = match found.entry.has_access {
-            true => reader.get(&sharing::bucket_key(home.bucket())?).await?.and_then(|it| control::parse(&it.value)),
+            true => reader
+                .get(&sharing::bucket_key(home.bucket())?)
+                .await?
+                .and_then(|it| control::parse(&it.value)),
             false => Some(BucketAccess::default()),
         };
         let changes_access = access.as_ref() != Some(&self.sent.access);
@@ -295,8 +305,10 @@ impl Description<'_> {
             if which == BucketSetting::Notification {
                 // The consumers get no entries while the bucket follows, and are ready when it leads.
                 let rules = sent.map(|value| NotificationRules::decode(value)).transpose()?;
-                let mut feed = FeedEdit::open(kv, feed_of(home), record.name.as_str(), record.owner).await?;
-                feed.subscribe(EVENT_CONSUMERS, event_consumers(&rules.unwrap_or_default())).await?;
+                let mut feed =
+                    FeedEdit::open(kv, feed_of(home), record.name.as_str(), record.owner).await?;
+                feed.subscribe(EVENT_CONSUMERS, event_consumers(&rules.unwrap_or_default()))
+                    .await?;
                 feed.finish(&mut batch)?;
                 record.flags.has_feed = true;
             }

@@ -76,7 +76,10 @@ pub(super) fn check_order(facts: &SiteFacts, term: u64, as_of: Revision) -> Resu
 
 impl Engine {
     /// The bucket of this name, whether or not it is internal.
-    pub(super) async fn find_named(&self, name: &BucketName) -> Result<Option<NamedBucket>, Failure> {
+    pub(super) async fn find_named(
+        &self,
+        name: &BucketName,
+    ) -> Result<Option<NamedBucket>, Failure> {
         let Some((entry, listed_at)) = directory::find(&*self.inner.kv, name).await? else {
             return Ok(None);
         };
@@ -125,7 +128,14 @@ impl Engine {
         })
         .await?;
         let home = Home::of(bucket.id);
-        Ok(BucketCopy { engine: self.clone(), site: site.clone(), bucket, home, term, as_of: address.as_of })
+        Ok(BucketCopy {
+            engine: self.clone(),
+            site: site.clone(),
+            bucket,
+            home,
+            term,
+            as_of: address.as_of,
+        })
     }
 }
 

@@ -60,7 +60,8 @@ impl Engine {
         let all = self.kept_buckets().await?;
         let mut result = Ok(());
         for of_source in all.chunk_by(|one, other| one.source == other.source) {
-            let is_recoverable = |it: &KeptBucket| it.cause == KeepingCause::Deleted && it.discard.is_none();
+            let is_recoverable =
+                |it: &KeptBucket| it.cause == KeepingCause::Deleted && it.discard.is_none();
             let keeps_removals = of_source.iter().any(is_recoverable);
             for kept in of_source {
                 let is_due = match &kept.discard {
@@ -114,7 +115,11 @@ impl Engine {
     }
 
     #[runtime::boxed]
-    async fn discard_step(&self, kept: &KeptBucket, occasion: Occasion) -> Result<DiscardStep, SiteError> {
+    async fn discard_step(
+        &self,
+        kept: &KeptBucket,
+        occasion: Occasion,
+    ) -> Result<DiscardStep, SiteError> {
         let Some(stored) = self.read_kept(kept).await? else { return self.forget(kept).await };
         let Some(progress) = stored.kept.discard.clone() else {
             // A recovery has begun since the caller's listing.
@@ -134,7 +139,8 @@ impl Engine {
             let from = progress.from.take().map(|(key, id)| RowPosition { key, id: Reverse(id) });
             let from = from.unwrap_or_else(|| RowPosition::before(String::new()));
             let page = self.version_rows(home.bucket(), &from, ROWS_PER_STEP).await?;
-            progress.locked += for_each_row(&page.rows, &|row| Box::pin(self.discard_version(home, row))).await?;
+            progress.locked +=
+                for_each_row(&page.rows, &|row| Box::pin(self.discard_version(home, row))).await?;
             progress.from = page.next.map(|next| (next.key, next.id.0));
         }
         let step = match (&progress.from, progress.locked) {
@@ -144,7 +150,8 @@ impl Engine {
                 return self.forget(kept).await;
             }
             (None, locked) => {
-                progress.again_at_ms = Some(later(self.inner.runtime.clock.certain(), LOCKED_PAUSE));
+                progress.again_at_ms =
+                    Some(later(self.inner.runtime.clock.certain(), LOCKED_PAUSE));
                 DiscardStep::Locked(locked)
             }
         };
@@ -186,7 +193,10 @@ impl Engine {
         let mut batch = plan_rename(&found, &record, None)?;
         batch.writes.extend(REACTING.map(|which| Write::Delete(setting::key(home, which))));
         if let Some(newest) = snapshots.last() {
-            let work = SnapshotWork { deleted_snapshot: newest.id, ..SnapshotWork::new(kept.bucket, None) };
+            let work = SnapshotWork {
+                deleted_snapshot: newest.id,
+                ..SnapshotWork::new(kept.bucket, None)
+            };
             batch.put(snapshot::work_key(kept.bucket), work.encode());
         }
         if let Some(mut feed) = FeedEdit::find(&*self.inner.kv, feed_of(home)).await? {
@@ -211,7 +221,9 @@ impl Engine {
             let Some(stored) = found else { return Ok(Some(0)) };
             let ledger = Ledger::new(self.now());
             match self.plan_removal(place, &key.bucket, &stored, false, ledger).await {
-                Ok((ledger, _)) => Ok(self.commit_once(ledger.finish()).await?.is_committed().then_some(0)),
+                Ok((ledger, _)) => {
+                    Ok(self.commit_once(ledger.finish()).await?.is_committed().then_some(0))
+                }
                 Err(Failure::Lock(_)) => Ok(Some(1)),
                 Err(failure) => Err(failure.into()),
             }

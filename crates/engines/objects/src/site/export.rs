@@ -254,13 +254,15 @@ impl Engine {
         let place = Place { home: Home::of(bucket), key };
         for _ in 0..LOOKS_MAX {
             let began = self.inner.reads.begin();
-            let Some(StoredObject { object, beside, .. }) = self.find_exported(place, version).await?
+            let Some(StoredObject { object, beside, .. }) =
+                self.find_exported(place, version).await?
             else {
                 return Ok(None);
             };
             let body_key = self.unwrap_key(bucket, object.seal.as_ref(), None).await?;
             let route = ReadRoute::direct();
-            let opened = self.open_body(&object, body_key.as_ref(), beside, range.clone(), began, route);
+            let opened =
+                self.open_body(&object, body_key.as_ref(), beside, range.clone(), began, route);
             let Some(mut body) = opened.await? else { continue };
             let mut bytes = BytesMut::with_capacity((range.end - range.start) as usize);
             while let Some(piece) = body.next().await {

@@ -144,7 +144,8 @@ impl Engine {
             cause,
             term: term_of(site),
             kept_at_ms: now,
-            expires_at_ms: (cause == KeepingCause::Deleted).then(|| later(now, site.keep_deleted())),
+            expires_at_ms: (cause == KeepingCause::Deleted)
+                .then(|| later(now, site.keep_deleted())),
             access: access.and_then(|found| control::parse(&found.value)),
             shown_as: None,
             discard: None,
@@ -159,7 +160,8 @@ impl Engine {
     /// The batch that hides a recovered bucket again, because the primary needs its name.
     pub(super) async fn plan_hiding_again(&self, shown: NamedBucket) -> Result<Batch, SiteError> {
         let all = self.kept_buckets().await?;
-        let kept = all.iter().find(|kept| kept.bucket == shown.entry.id).ok_or(SiteError::NotKept)?;
+        let kept =
+            all.iter().find(|kept| kept.bucket == shown.entry.id).ok_or(SiteError::NotKept)?;
         let stored = self.read_kept(kept).await?.ok_or(Failure::Contended)?;
         let record = Bucket { name: hidden_name(kept.bucket)?, ..shown.record.clone() };
         let mut batch = plan_rename(&shown, &record, None)?;
@@ -177,7 +179,8 @@ impl Engine {
         for kept in self.kept_buckets().await?.iter().filter(|kept| kept.shown_as.is_some()) {
             kv::transact(&self.inner.runtime, || async {
                 let stored = self.read_kept(kept).await?;
-                let Some(StoredKept { revision, mut found, .. }) = stored.filter(|it| it.kept.shown_as.is_some())
+                let Some(StoredKept { revision, mut found, .. }) =
+                    stored.filter(|it| it.kept.shown_as.is_some())
                 else {
                     return Ok::<_, SiteError>(Some(()));
                 };
@@ -200,7 +203,11 @@ impl Engine {
     /// # Errors
     /// [`SiteError::NameTaken`], [`SiteError::NotKept`], or a [`Failure`].
     #[runtime::boxed]
-    pub async fn recover_bucket(&self, kept: &KeptBucket, name: &BucketName) -> Result<(), SiteError> {
+    pub async fn recover_bucket(
+        &self,
+        kept: &KeptBucket,
+        name: &BucketName,
+    ) -> Result<(), SiteError> {
         let bucket = self.stop_expiry(kept, name).await?;
         if kept.number == 0 && kept.cause == KeepingCause::Deleted {
             // The newest removal of a key comes first, because a bucket without versioning takes only one.
@@ -215,11 +222,20 @@ impl Engine {
     }
 
     async fn require_free(&self, name: &BucketName, own: BucketId) -> Result<(), SiteError> {
-        let is_taken = directory::find(&*self.inner.kv, name).await?.is_some_and(|(it, _)| it.id != own);
-        if is_taken || *name == hidden_name(own)? { Err(SiteError::NameTaken(name.clone())) } else { Ok(()) }
+        let is_taken =
+            directory::find(&*self.inner.kv, name).await?.is_some_and(|(it, _)| it.id != own);
+        if is_taken || *name == hidden_name(own)? {
+            Err(SiteError::NameTaken(name.clone()))
+        } else {
+            Ok(())
+        }
     }
 
-    async fn stop_expiry(&self, kept: &KeptBucket, name: &BucketName) -> Result<BucketRef, SiteError> {
+    async fn stop_expiry(
+        &self,
+        kept: &KeptBucket,
+        name: &BucketName,
+    ) -> Result<BucketRef, SiteError> {
         kv::transact(&self.inner.runtime, || async {
             let stored = self.read_kept(kept).await?.ok_or(SiteError::NotKept)?;
             self.require_free(name, kept.bucket).await?;
@@ -237,7 +253,11 @@ impl Engine {
     }
 
     /// `None` after a conflict.
-    async fn try_show(&self, kept: &KeptBucket, name: &BucketName) -> Result<Option<()>, SiteError> {
+    async fn try_show(
+        &self,
+        kept: &KeptBucket,
+        name: &BucketName,
+    ) -> Result<Option<()>, SiteError> {
         let stored = self.read_kept(kept).await?.filter(|it| it.kept.discard.is_none());
         let StoredKept { kept, revision, found } = stored.ok_or(SiteError::NotKept)?;
         self.require_free(name, kept.bucket).await?;
@@ -275,7 +295,12 @@ impl Engine {
         Ok(())
     }
 
-    async fn put_version_back(&self, home: Home, row: &VersionRow, to: &BucketRef) -> Result<u64, SiteError> {
+    async fn put_version_back(
+        &self,
+        home: Home,
+        row: &VersionRow,
+        to: &BucketRef,
+    ) -> Result<u64, SiteError> {
         let from = Place { home, key: &row.position.key };
         kv::transact(&self.inner.runtime, || async {
             let (key, Some(stored)) = self.find_version(from, Some(row.name)).await? else {
@@ -283,7 +308,8 @@ impl Engine {
             };
             let back = VersionMove { engine: self, from, stored: &stored, to };
             let there = back.read_destination().await?.ok_or(SiteError::NotKept)?;
-            let is_superseded = there.key.bucket.flags.versioning == Versioning::Off && there.key.head.is_some();
+            let is_superseded =
+                there.key.bucket.flags.versioning == Versioning::Off && there.key.head.is_some();
             let mut ledger = Ledger::new(self.now()).past_fence();
             self.plan_leaving(from, &key.bucket, &stored, Succession::Next, &mut ledger).await?;
             if !there.is_taken && !is_superseded {

@@ -149,7 +149,8 @@ impl Engine {
     pub async fn count_uploads(&self, buckets: &[SiteBucket]) -> Result<Vec<u64>, Failure> {
         let mut counts = Vec::with_capacity(buckets.len());
         for some in buckets.chunks(limits::SMALL_BATCH_MAX_OPS) {
-            let keys = Vec::from_iter(some.iter().map(|it| UsageCounter::Uploads.key(Home::of(it.id))));
+            let keys =
+                Vec::from_iter(some.iter().map(|it| UsageCounter::Uploads.key(Home::of(it.id))));
             let found = self.inner.kv.multi_get(&keys).await?;
             counts.extend(found.iter().map(|found| count_of(found.as_ref())));
         }
@@ -238,7 +239,8 @@ impl Engine {
             return Ok(());
         }
         let kv = &*self.inner.kv;
-        let mut feed = FeedEdit::open(kv, feed_of(home), record.name.as_str(), record.owner).await?;
+        let mut feed =
+            FeedEdit::open(kv, feed_of(home), record.name.as_str(), record.owner).await?;
         let former = feed.record.clone();
         if subscribes {
             feed.subscribe_pulling(SITE_CONSUMERS, STANDBY_CONSUMER, in_step.clone());
@@ -274,7 +276,8 @@ impl Engine {
             if !matches!(record.flags.site.mark, SiteMark::Leading | SiteMark::Frozen) {
                 return Err(SiteError::RoleChanged);
             }
-            let mut feed = FeedEdit::open(kv, feed_of(home), record.name.as_str(), record.owner).await?;
+            let mut feed =
+                FeedEdit::open(kv, feed_of(home), record.name.as_str(), record.owner).await?;
             if feed.record.group(SITE_CONSUMERS).next().is_some() {
                 return Ok(Some(()));
             }

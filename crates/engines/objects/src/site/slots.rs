@@ -196,7 +196,8 @@ impl SlotWork<'_> {
         };
         object.seal.clone_from(&body.seal);
         if let Some(blob) = body.bytes.blob() {
-            object.body = Body::Blob { home: self.place.home.bucket(), blob: BlobLocation::of(blob) };
+            object.body =
+                Body::Blob { home: self.place.home.bucket(), blob: BlobLocation::of(blob) };
         }
         Ok(true)
     }
@@ -222,7 +223,10 @@ impl SlotWork<'_> {
             return Ok(None);
         };
         let mut ledger = self.copy.ledger();
-        self.copy.engine.plan_leaving(self.place, bucket, old, Succession::Next, &mut ledger).await?;
+        self.copy
+            .engine
+            .plan_leaving(self.place, bucket, old, Succession::Next, &mut ledger)
+            .await?;
         ledger.absorb(aside);
         ledger.use_reserve();
         self.commit(ledger).await
@@ -339,11 +343,19 @@ impl SlotWork<'_> {
         if let Some(old) = old.filter(|_| bucket.flags.versioning != Versioning::Off) {
             engine.plan_leaving(self.place, &bucket, &old, Succession::Replaced, ledger).await?;
             if old.is_head {
-                ledger.seat(self.place, &Displaced::nothing(bucket), new, inline, ChangeKind::Put)?;
+                ledger.seat(
+                    self.place,
+                    &Displaced::nothing(bucket),
+                    new,
+                    inline,
+                    ChangeKind::Put,
+                )?;
                 return Ok(true);
             }
         }
-        let Some(displaced) = engine.read_for_seat(self.place, key).await? else { return Ok(false) };
+        let Some(displaced) = engine.read_for_seat(self.place, key).await? else {
+            return Ok(false);
+        };
         ledger.import(self.place, &displaced, new, inline, ChangeKind::Put)?;
         Ok(true)
     }
@@ -365,11 +377,17 @@ impl SlotWork<'_> {
             lineage: former.lineage,
             snapshot: former.snapshot,
             lock: self.copy.engine.follow_lock(former.lock, new.lock).await?,
-            replication: ReplicationFacts { written_under, failed_slots, received_in, ..new.replication },
+            replication: ReplicationFacts {
+                written_under,
+                failed_slots,
+                received_in,
+                ..new.replication
+            },
             ..new
         };
         let loses_bytes = (former.len, former.etag) != (new.len, new.etag);
-        let loses_metadata = former.tags != new.tags || former.acl != new.acl || former.lock != new.lock;
+        let loses_metadata =
+            former.tags != new.tags || former.acl != new.acl || former.lock != new.lock;
         let mut aside = Some(Batch::default());
         if loses_bytes || (loses_metadata && self.is_unsent(&old.version)) {
             aside = self.plan_keeping(bucket, old, false, AsideId::New).await?;

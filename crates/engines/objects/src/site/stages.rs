@@ -141,7 +141,8 @@ impl BucketCopy {
         let wanted = label(version, name);
         let of_name = format!("{} ", version.name());
         let of_version = version_label(version);
-        let mut uploads = Cursor::live(&*self.engine.inner.kv, upload::range_of_key(self.home, place.key));
+        let mut uploads =
+            Cursor::live(&*self.engine.inner.kv, upload::range_of_key(self.home, place.key));
         while let Some(entry) = uploads.next().await? {
             let Ok(upload) = Upload::decode(&entry.value) else { continue };
             let Some((_, _, id)) = upload::parse_key(entry.key.as_bytes()) else { continue };
@@ -193,7 +194,8 @@ impl BucketCopy {
         kv::transact(&engine.inner.runtime, || async {
             let bucket = engine.read_bucket(self.home).await?;
             self.admit(&bucket)?;
-            let record = Upload { is_counted: bucket.flags.counting != Counting::Off, ..record.clone() };
+            let record =
+                Upload { is_counted: bucket.flags.counting != Counting::Off, ..record.clone() };
             let key = upload::key(self.home, place.key, id);
             let mut ledger = self.ledger();
             ledger.bucket_unchanged(&bucket)?;
@@ -243,7 +245,10 @@ impl BucketCopy {
             joined = Box::pin(self.store_chunks(place, chunks, stage, piece)).await;
         }
         // Chunks that do not verify, or cannot be read, must be sent again.
-        if matches!(joined, Ok(()) | Err(SiteError::Mismatch | SiteError::Failure(Failure::Read(_)))) {
+        if matches!(
+            joined,
+            Ok(()) | Err(SiteError::Mismatch | SiteError::Failure(Failure::Read(_)))
+        ) {
             self.engine.end_stage(&upload::key(self.home, place.key, chunks)).await?;
         }
         joined
@@ -257,7 +262,8 @@ impl BucketCopy {
         piece: &SitePiece,
     ) -> Result<(), SiteError> {
         let engine = &self.engine;
-        let _read = engine.inner.reads.open(engine.inner.reads.begin()).ok_or(Failure::Contended)?;
+        let _read =
+            engine.inner.reads.open(engine.inner.reads.begin()).ok_or(Failure::Contended)?;
         let source = self.read_stage(place, chunks).await?.ok_or(SiteError::NoStage)?;
         let parts = self.read_parts(chunks).await?;
         let len = piece.part.len;
@@ -298,8 +304,10 @@ impl BucketCopy {
         let key = engine.unwrap_key(self.home.bucket(), upload.seal.as_ref(), None).await?;
         let key = key.map(|key| key.for_part(engine.inner.runtime.entropy.as_ref()));
         let target = BodyTarget { home: self.home, asked: upload.asked, key: key.as_ref() };
-        let mut taken = engine.take_body(target, piece.part.len, body, declared(piece), None).await?;
-        let part = &Part { md5: taken.md5, seal_id: key.map(|key| key.seal_id), ..piece.part.clone() };
+        let mut taken =
+            engine.take_body(target, piece.part.len, body, declared(piece), None).await?;
+        let part =
+            &Part { md5: taken.md5, seal_id: key.map(|key| key.seal_id), ..piece.part.clone() };
         let part_key = &part::key(self.home, stage, piece.number);
         let committer = &Committer::new(engine, part_key.clone());
         kv::transact_with(&engine.inner.runtime, &mut taken.bytes, |bytes| async move {
@@ -351,7 +359,10 @@ impl BucketCopy {
             (Body::Parts(set), _) if set.count as usize == parts.len() => {
                 *set = PartSet { home: home.bucket(), upload: stage, ..*set };
                 let lengths = parts.iter().map(|it| (it.number, it.part.len));
-                ledger.put(manifest::key(home, stage), Manifest::of(lengths, object.last_modified).encode());
+                ledger.put(
+                    manifest::key(home, stage),
+                    Manifest::of(lengths, object.last_modified).encode(),
+                );
             }
             (Body::Inline, [only]) => {
                 // The blob passes from the part to the version. Both derive their cipher in the same way.
@@ -359,7 +370,11 @@ impl BucketCopy {
                 let part_key = part::key(home, stage, only.number);
                 ledger.guard(Guard::Revision(part_key.clone(), only.revision));
                 ledger.delete(part_key);
-                ledger.delete(reference::key(home, Target::Blob(blob.id), Owner::Part(stage, only.number)));
+                ledger.delete(reference::key(
+                    home,
+                    Target::Blob(blob.id),
+                    Owner::Part(stage, only.number),
+                ));
                 let sealed = object.seal.take().zip(only.part.seal_id);
                 object.seal = sealed.map(|(seal, id)| Seal { id, ..seal });
                 object.body = Body::Blob { home: home.bucket(), blob };
@@ -370,11 +385,20 @@ impl BucketCopy {
         ledger.guard(Guard::Revision(key.clone(), found.revision));
         ledger.delete(key);
         ledger.delete(pulse::key(home, stage));
-        ledger.counts.upload(home, &found.upload, StoredAmount { count: parts.len() as u64, bytes }, -1);
+        ledger.counts.upload(
+            home,
+            &found.upload,
+            StoredAmount { count: parts.len() as u64, bytes },
+            -1,
+        );
         Ok(true)
     }
 
-    async fn read_stage(&self, place: Place<'_>, id: UploadId) -> Result<Option<StoredStage>, Failure> {
+    async fn read_stage(
+        &self,
+        place: Place<'_>,
+        id: UploadId,
+    ) -> Result<Option<StoredStage>, Failure> {
         let [found] = self.engine.look([upload::key(self.home, place.key, id)]).await?;
         as_stage(found)
     }
@@ -383,8 +407,13 @@ impl BucketCopy {
         let mut entries = Cursor::live(&*self.engine.inner.kv, part::range(self.home, stage));
         let mut parts = Vec::new();
         while let Some(entry) = entries.next().await? {
-            let (_, number) = part::parse_key(entry.key.as_bytes()).ok_or(Failure::Damaged("part"))?;
-            parts.push(StagedPart { number, part: Part::decode(&entry.value)?, revision: entry.revision });
+            let (_, number) =
+                part::parse_key(entry.key.as_bytes()).ok_or(Failure::Damaged("part"))?;
+            parts.push(StagedPart {
+                number,
+                part: Part::decode(&entry.value)?,
+                revision: entry.revision,
+            });
         }
         Ok(parts)
     }
@@ -407,7 +436,9 @@ impl Engine {
         let mut stages = Vec::new();
         let mut visit = |_, key: &[u8], value: &[u8], _| {
             let stage = Upload::decode(value).ok().filter(|upload| label_of(upload).is_some());
-            stages.extend(stage.and_then(|stage| Some((Key::new(key.to_vec()).ok()?, stage.initiated))));
+            stages.extend(
+                stage.and_then(|stage| Some((Key::new(key.to_vec()).ok()?, stage.initiated))),
+            );
             ControlFlow::Continue(())
         };
         scan::visit(&*self.inner.kv, &[Kind::Upload], &mut visit).await?;
@@ -416,7 +447,8 @@ impl Engine {
             let home = Home::of(bucket);
             let [bucket, pulse] = self.look([bucket::key(home), pulse::key(home, id)]).await?;
             let mark = BucketState::even_if_filling(home, bucket).map(|it| it.flags.site.mark);
-            let used_at = pulse.and_then(|it| Pulse::decode(&it.value).ok()).map_or(initiated, |it| it.at);
+            let used_at =
+                pulse.and_then(|it| Pulse::decode(&it.value).ok()).map_or(initiated, |it| it.at);
             let is_idle = later(used_at, IDLE_MAX) < self.inner.runtime.clock.certain();
             if is_idle || !matches!(mark, Ok(SiteMark::Following)) {
                 self.end_stage(&key).await?;
@@ -426,7 +458,8 @@ impl Engine {
     }
 
     async fn end_stage(&self, key: &Key) -> Result<(), Failure> {
-        let (bucket, _, id) = upload::parse_key(key.as_bytes()).ok_or(Failure::Damaged("upload"))?;
+        let (bucket, _, id) =
+            upload::parse_key(key.as_bytes()).ok_or(Failure::Damaged("upload"))?;
         kv::transact(&self.inner.runtime, || async {
             let [Some(found)] = self.look([key.clone()]).await? else { return Ok(Some(())) };
             if as_stage(Some(found.clone()))?.is_none() {

@@ -180,7 +180,12 @@ impl BacklogSealer {
             }
             Ok(None) | Err(Failure::Contended) => scan.needs_pass = true,
             Err(Failure::NoSuchBucket) => {}
-            Err(failure @ (Failure::Read(_) | Failure::Store(_) | Failure::Damaged(_) | Failure::ReadOnlySite)) => {
+            Err(
+                failure @ (Failure::Read(_)
+                | Failure::Store(_)
+                | Failure::Damaged(_)
+                | Failure::ReadOnlySite),
+            ) => {
                 let (bucket, key) = (place.home.bucket(), place.key);
                 tracing::warn!(%bucket, key, version = %id, %failure, "a version stays unsealed");
                 scan.failed += 1;

@@ -155,26 +155,25 @@ pub(crate) async fn plan_quota(
     ledger: &mut Ledger,
 ) -> Result<bool, Failure> {
     let home = Home::of(listed.1.id);
-        let usage = read_usages(reader, std::slice::from_ref(listed))
-            .await?
-            .pop()
-            .ok_or(Failure::NoSuchBucket)?;
-        let has_limit = quota != Quota::default();
-        for (total, truth) in [
-            (UsageCounter::TotalBytes, usage.bytes()),
-            (UsageCounter::TotalObjects, usage.objects()),
-        ] {
-            if has_limit {
-                let stored = value_of(reader.get(&total.key(home)).await?.as_ref());
-                ledger.counts.add(home, total, (truth as i64).saturating_sub(stored));
-            } else {
-                ledger.delete(total.key(home));
-            }
+    let usage = read_usages(reader, std::slice::from_ref(listed))
+        .await?
+        .pop()
+        .ok_or(Failure::NoSuchBucket)?;
+    let has_limit = quota != Quota::default();
+    for (total, truth) in
+        [(UsageCounter::TotalBytes, usage.bytes()), (UsageCounter::TotalObjects, usage.objects())]
+    {
+        if has_limit {
+            let stored = value_of(reader.get(&total.key(home)).await?.as_ref());
+            ledger.counts.add(home, total, (truth as i64).saturating_sub(stored));
+        } else {
+            ledger.delete(total.key(home));
         }
-        let is_last = record.flags.has_totals || !has_limit;
-        record.flags.has_totals = has_limit;
-        if is_last {
-            record.flags.quota = quota;
-        }
+    }
+    let is_last = record.flags.has_totals || !has_limit;
+    record.flags.has_totals = has_limit;
+    if is_last {
+        record.flags.quota = quota;
+    }
     Ok(is_last)
 }
