@@ -219,3 +219,29 @@ async fn the_end_of_a_pair_leaves_ordinary_tables_and_nothing_else() {
         assert_eq!(site.kv.get(&state).await.expect("read"), None);
     }
 }
+
+#[tokio::test]
+async fn a_table_that_a_standby_recovered_becomes_ordinary_when_the_site_takes_writes() {
+    for mode in [PartMode::Leading, PartMode::Alone] {
+        let mut pair = Pair::new([Plain, Sliced]).await;
+        pair.primary.create("gone", None).await;
+        pair.primary.put("gone", row("a", 1)).await;
+        pair.primary.engine.delete_table(may("gone")).await.expect("deleted");
+        pair.settle().await;
+        let gone = kept(&pair.standby).await.remove(0);
+        pair.standby.part.recover(&gone, "back").await.expect("recovered");
+        if mode == PartMode::Leading {
+            pair.switch_over().await;
+            assert!(pair.settle().await);
+            assert_eq!(pair.standby.rows("back").await, Some(rows([row("a", 1)])));
+            pair.primary.put("back", row("b", 2)).await;
+            assert!(!pair.settle().await);
+        } else {
+            pair.standby.enter(mode).await;
+            pair.standby.put("back", row("b", 2)).await;
+        }
+        assert_eq!(pair.standby.rows("back").await, Some(rows([row("a", 1), row("b", 2)])));
+        assert!(kept(&pair.primary).await.is_empty() && kept(&pair.standby).await.is_empty());
+        pair.check().await;
+    }
+}

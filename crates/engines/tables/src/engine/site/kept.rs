@@ -65,7 +65,7 @@ impl SiteTables {
     }
 
     /// Gives a kept table back to its tenant as `name`. On a site that takes writes it becomes an ordinary table, and a
-    /// standby gets a fresh copy. Elsewhere clients can read it, and it stays among the kept ones.
+    /// standby gets a fresh copy. Elsewhere clients can read it, and it stays among the kept ones until the site takes writes.
     ///
     /// # Errors
     /// [`SiteError`].

@@ -1,14 +1,15 @@
 //! Changes the mode of a site: first in its state, which each creation of a table guards, and then in each table's mark.
 
-use kv::{Batch, Kv};
+use kv::{Batch, Kv, Write};
 use tenancy::site::{SiteReading, SiteRecord};
 
 use super::SiteTables;
+use super::forward::forward_gap;
 use super::session::{Conflicts, Session};
 use super::stored::{StoredTable, is_full};
 use crate::error::{Failure, SiteError};
 use crate::recovery::TablePhase;
-use crate::schema::site::{OwnLog, SiteMark, SiteState, TableMode};
+use crate::schema::site::{KeptTable, OwnLog, SiteMark, SiteState, TableMode};
 
 /// The mark of a table that `batch` creates. The batch commits only in the present mode.
 pub(in crate::engine) async fn mark_of_new_table(
@@ -106,6 +107,9 @@ impl SiteTables {
 fn mark(batch: &mut Batch, stored: &StoredTable, state: &SiteState) -> Result<(), Failure> {
     match stored.table.site {
         Some(SiteMark::Copying { .. }) if state.mode.takes_writes() => return stored.remove(batch),
+        Some(SiteMark::Shown) if state.mode.takes_writes() => {
+            return make_ordinary(batch, stored, state.mode);
+        }
         Some(SiteMark::Copying { .. } | SiteMark::Kept | SiteMark::Shown) => return Ok(()),
         None | Some(SiteMark::Forwarded | SiteMark::ReadOnly) => {}
     }
@@ -125,6 +129,19 @@ fn mark(batch: &mut Batch, stored: &StoredTable, state: &SiteState) -> Result<()
     if table != stored.table {
         let key = stored.guard(batch)?;
         batch.put(key, table.encode()?);
+    }
+    Ok(())
+}
+
+/// Makes a table that was recovered while the site took no writes one like all others.
+fn make_ordinary(batch: &mut Batch, stored: &StoredTable, mode: TableMode) -> Result<(), Failure> {
+    let table = stored.table.marked(mode.mark());
+    // This guards the record of the kept table too, which changes only together with the table's.
+    let key = stored.guard(batch)?;
+    batch.put(key, table.encode()?);
+    batch.write(Write::Delete(KeptTable::key(table.id)?));
+    if table.is_forwarded() {
+        forward_gap(batch, &stored.place, &table);
     }
     Ok(())
 }
