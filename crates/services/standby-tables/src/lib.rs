@@ -4,6 +4,7 @@
 //! what the standby needs next, and `wire.rs` has the calls. One call is under way at a time, and takes all that was committed
 //! during the call before. The standby stores all progress, so a new leader only asks for it.
 
+mod recheck;
 mod sender;
 #[cfg(test)]
 mod tests;
@@ -40,7 +41,7 @@ pub struct TablesPart {
     tables: Option<SiteTables>,
     kv: Arc<dyn Kv>,
     runtime: Runtime,
-    /// A step takes it, and puts it back when it succeeds. After a failure the next step asks the standby again.
+    /// A step takes it, and puts it back. After a failure the next step asks the standby again.
     memory: Mutex<Option<SenderMemory>>,
 }
 
@@ -88,9 +89,12 @@ impl SitePart for TablesPart {
             .filter(|memory| memory.is_of(&log, site))
             .unwrap_or_else(|| SenderMemory::new(&log, site));
         let sender = Sender { tables, kv: &*self.kv, link, log, copy: site.copy, began_at };
-        let progress = sender.step(&mut memory).await?;
+        let progress = sender.step(&mut memory).await;
+        if progress.is_err() {
+            memory.forget_standby();
+        }
         *self.memory.lock() = Some(memory);
-        Ok(progress)
+        progress
     }
 
     async fn receive(&self, _: &SiteRecord, call: &str, body: Bytes) -> Result<Bytes, PartError> {

@@ -6,11 +6,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv::Kv;
 use standby::{CopyProgress, PartError, SendProgress, Shortfall, SiteLink};
-use tables::engine::site::{Beginning, Delivery, ReplicaStatus, SiteTables};
+use tables::engine::site::{Beginning, DeletingTables, Delivery, ReplicaStatus, SiteTables};
 use tables::schema::site::{CopyStage, LogPosition, OwnLog, Replica};
+use tenancy::TableRef;
 use tenancy::site::SiteRecord;
 use types::{Revision, limits};
 
+use crate::recheck::{Finding, Recheck};
 use crate::wire::{self, Reply};
 use crate::{NAME, part_error};
 
@@ -23,7 +25,7 @@ const _: () =
 const RELEASE_INTERVAL: Duration = Duration::from_secs(1);
 const TABLES_COUNTED_MAX: usize = 100;
 
-/// What one step leaves for the next. Losing it costs a call.
+/// What one step leaves for the next. Losing it costs a call, and a scan of the tables' records.
 pub(crate) struct SenderMemory {
     log: u64,
     copy: u64,
@@ -33,6 +35,9 @@ pub(crate) struct SenderMemory {
     released_at: Option<Duration>,
     /// The log has no commit above the start of this range and up to its end. So an idle store is not scanned.
     empty: Range<Revision>,
+    /// As of the standby's position. `None` until the records were scanned.
+    deleting: Option<DeletingTables>,
+    recheck: Recheck,
 }
 
 /// The standby's last answer.
@@ -58,7 +63,17 @@ impl SenderMemory {
             goal: None,
             released_at: None,
             empty: Range::default(),
+            deleting: None,
+            recheck: Recheck::default(),
         }
+    }
+
+    /// The standby may be at any position, past commits that this sender has not read.
+    pub(crate) fn forget_standby(&mut self) {
+        self.standby = Standby::Unknown;
+        self.goal = None;
+        self.empty = Range::default();
+        self.deleting = None;
     }
 
     pub(crate) fn is_of(&self, log: &OwnLog, site: &SiteRecord) -> bool {
@@ -82,7 +97,12 @@ impl Sender<'_> {
             memory.standby = standby_of(self.call(wire::STATUS, Bytes::new()).await?);
         }
         let Standby::At(status) = &memory.standby else { return self.without_tables(memory).await };
-        let status = status.clone();
+        let mut status = status.clone();
+        // Before the revision is read, so that each moment which a step reports lies after the scan.
+        let mut deleting = match memory.deleting.take() {
+            Some(deleting) => deleting,
+            None => self.tables.deleting_tables().await.map_err(part_error)?,
+        };
         let now = Moment { at: self.began_at, revision: self.kv.revision().await? };
         let Some(position) = self.position(&status.replica) else {
             return self.begin(memory, &status).await;
@@ -97,6 +117,9 @@ impl Sender<'_> {
             );
             return self.begin(memory, &status).await;
         };
+        // A deletion that commits before a fence is in the log, so no step passes the fence without reporting it.
+        deleting.follow(&log).map_err(part_error)?;
+        self.tables.forget_revived(&mut deleting).await.map_err(part_error)?;
         let through = log.through;
         if log.commits.is_empty() {
             memory.empty = position.through..through;
@@ -110,13 +133,12 @@ impl Sender<'_> {
             }
             _ => None,
         };
-        let mut replica = status.replica;
-        if !log.commits.is_empty() || replica.copy.is_some() {
+        if !log.commits.is_empty() || status.replica.copy.is_some() {
             let body = wire::encode_delivery(&Delivery { expected: status.version, log, page })?;
             match self.call(wire::APPLY, body).await? {
-                Reply::Done(status) => {
-                    replica = status.replica.clone();
-                    memory.standby = Standby::At(status);
+                Reply::Done(next) => {
+                    status = next.clone();
+                    memory.standby = Standby::At(next);
                 }
                 Reply::Diverged { status, cause } => {
                     tracing::warn!(%cause, "the standby cannot apply the tables' log, and gets a fresh copy");
@@ -125,18 +147,32 @@ impl Sender<'_> {
                 other => return Ok(unfinished(memory, other)),
             }
         }
-        if replica.copy.is_some() {
-            return Ok(SendProgress {
-                copying: copying(&replica),
-                missing: missing(&replica),
-                ..go_on()
-            });
+        let mut missing = missing_deletions(&deleting);
+        missing.extend(damaged(&status.replica));
+        memory.deleting = Some(deleting);
+        if status.replica.copy.is_some() {
+            return Ok(SendProgress { copying: copying(&status.replica), missing, ..go_on() });
+        }
+        let mut has_more = has_backlog;
+        if status.replica.unreadable == 0 {
+            memory.recheck = Recheck::default();
+        } else if !has_backlog {
+            match memory.recheck.step(self.tables, self.began_at).await {
+                Finding::Waiting => {}
+                Finding::Reading => has_more = true,
+                Finding::Sound => {
+                    tracing::info!(
+                        "the tables are free of damage, and the standby gets a fresh copy"
+                    );
+                    return self.begin(memory, &status).await;
+                }
+            }
         }
         Ok(SendProgress {
             complete_at: complete_at(&mut memory.goal, now, through),
-            missing: missing(&replica),
+            missing,
             copying: None,
-            has_more: has_backlog,
+            has_more,
         })
     }
 
@@ -205,11 +241,12 @@ fn standby_of(reply: Reply) -> Standby {
 
 /// Ends a step that has only learnt where the standby is.
 fn unfinished(memory: &mut SenderMemory, reply: Reply) -> SendProgress {
+    memory.forget_standby();
     memory.standby = standby_of(reply);
     match &memory.standby {
         Standby::At(status) => SendProgress {
             copying: copying(&status.replica),
-            missing: missing(&status.replica),
+            missing: Vec::from_iter(damaged(&status.replica)),
             ..go_on()
         },
         Standby::Unknown | Standby::ServesNoTables => go_on(),
@@ -236,12 +273,25 @@ fn copying(replica: &Replica) -> Option<CopyProgress> {
     Some(CopyProgress { unit: "items".to_owned(), done: copy.items, total: None })
 }
 
-fn missing(replica: &Replica) -> Vec<Shortfall> {
-    let damaged = || Shortfall {
+fn missing_deletions(deleting: &DeletingTables) -> Vec<Shortfall> {
+    let shortfall = |table: &TableRef| Shortfall {
+        what: "the deletion".to_owned(),
+        place: format!("table {} of account {}", table.name, table.owner),
+        count: None,
+        cause: "it follows when the table's last backup is complete".to_owned(),
+    };
+    let mut missing: Vec<_> = deleting.places().map(shortfall).collect();
+    missing.sort_by(|one, other| one.place.cmp(&other.place));
+    missing
+}
+
+fn damaged(replica: &Replica) -> Option<Shortfall> {
+    (replica.unreadable > 0).then(|| Shortfall {
         what: "items or records of tables".to_owned(),
         place: NAME.to_owned(),
         count: Some(replica.unreadable),
-        cause: "they are damaged at the primary: `undercroft check` names them".to_owned(),
-    };
-    Vec::from_iter((replica.unreadable > 0).then(damaged))
+        cause: "they are damaged at the primary: `undercroft check` names them. Overwrite or delete them: \
+                the primary looks again within an hour, and then copies the tables afresh"
+            .to_owned(),
+    })
 }

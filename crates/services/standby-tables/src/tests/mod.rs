@@ -6,6 +6,7 @@ mod roles;
 
 use std::sync::OnceLock;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use kv::{Batch, Kv as _, control};
 use standby::{KeptCause, PartMode, SitePart as _};
@@ -16,7 +17,7 @@ use tables::engine::{
 };
 use tables::settings::{Billing, Changes, ExpiryChange, Settings, Throughput, View};
 use tables::{Failure, TransactError, Value};
-use tenancy::action::ImportTable;
+use tenancy::action::{DeleteTable, ImportTable};
 use tenancy::metering::{Growth, GrowthLimit, QuotaExceeded};
 use types::{AccountId, Revision};
 
@@ -352,4 +353,71 @@ async fn a_standby_that_serves_no_tables_lacks_all_of_them() {
     let state = control::SITE_TABLES.key(&[]).expect("a key");
     assert_eq!(pair.standby.kv.get(&state).await.expect("read"), None);
     pair.standby.enter(PartMode::Leading).await;
+}
+
+#[tokio::test]
+async fn the_report_of_damage_ends_by_itself_once_the_damage_is_gone() {
+    let mut pair = Pair::apart([Plain, Plain], 1).await;
+    let clock = std::sync::Arc::new(runtime::SimClock::default());
+    pair.primary.runtime.clock = clock.clone();
+    pair.primary.restart();
+    for table in ["books", "music"] {
+        pair.primary.create(table, None).await;
+    }
+    pair.primary.put("music", row("a", 1)).await;
+    let damaged = pair.primary.records(ITEM).await.remove(0).key;
+    pair.primary.store(damaged, b"rot".to_vec()).await;
+    pair.primary.put("books", row("b", 2)).await;
+    pair.add().await;
+    pair.settle().await;
+    for _ in 0..3 {
+        clock.advance(Duration::from_secs(3600));
+        assert!(!pair.settle().await, "a copy would meet the same damage");
+        assert_eq!(missing(&pair).await, ["tables"]);
+    }
+    pair.primary.engine.delete_table(may("music")).await.expect("deleted");
+    assert!(!pair.settle().await, "the pause is not over");
+    clock.advance(Duration::from_secs(3600));
+    assert!(pair.settle().await);
+    assert_eq!(missing(&pair).await, [""; 0]);
+    assert_eq!(pair.standby.rows("books").await, Some(rows([row("b", 2)])));
+}
+
+/// The places of what a step that has sent everything reports as missing.
+async fn missing(pair: &Pair) -> Vec<String> {
+    let progress = pair.step().await.expect("sent");
+    assert!(progress.complete_at.is_some());
+    progress.missing.into_iter().map(|shortfall| shortfall.place).collect()
+}
+
+#[tokio::test]
+async fn a_deletion_that_waits_for_its_backup_is_missing_until_it_ends() {
+    let mut pair = Pair::new([Sliced, Plain]).await;
+    pair.primary.create("music", None).await;
+    set_recovery(&pair.primary, "music").await;
+    let engine = pair.primary.engine.clone();
+    let handle = OnceLock::new();
+    let user = |table: &TableHandle, _: &Description| {
+        handle.get_or_init(|| table.clone());
+        Ok::<_, Failure>(Batch::default())
+    };
+    let music = [format!("table music of account {}", account())];
+    for is_complete in [false, true] {
+        assert_eq!(missing(&pair).await, [""; 0]);
+        // No step runs between the deletion and the fence.
+        engine.begin_cut(may::<DeleteTable>("music"), 1, &user).await.expect("begun");
+        pair.primary.enter(PartMode::Frozen).await;
+        assert_eq!(missing(&pair).await, music);
+        assert_eq!(missing(&pair).await, music);
+        pair.primary.restart();
+        assert_eq!(missing(&pair).await, music);
+        if is_complete {
+            pair.primary.enter(PartMode::Leading).await;
+        }
+        let table = handle.get().expect("it was asked");
+        assert!(engine.end_cut(table, 1, is_complete, Batch::default()).await.expect("ended"));
+        pair.primary.enter(PartMode::Leading).await;
+        assert_eq!(missing(&pair).await, [""; 0]);
+        assert_eq!(pair.standby.names().await.is_empty(), is_complete);
+    }
 }

@@ -46,7 +46,7 @@ pub(super) fn follow(local: &Table, primary: &Table, site_tag: u16) -> Option<Fo
         is_expiry_filling: own.is_expiry_filling,
         streams: own.streams.clone(),
         log: own.log.clone(),
-        // A deletion arrives when it is complete.
+        // A deletion arrives when it is complete. Until then the primary reports it as missing (`deleting.rs`).
         phase: primary.settings.phase.filter(|phase| *phase == TablePhase::Creating),
         ..primary.settings.clone()
     };

@@ -18,6 +18,7 @@
 
 mod copy;
 mod definitions;
+mod deleting;
 mod forward;
 mod kept;
 mod mode;
@@ -33,6 +34,7 @@ use super::{Engine, Inner, TableHandle};
 
 pub use crate::schema::site_log::SiteEntry;
 pub use copy::Beginning;
+pub use deleting::DeletingTables;
 pub(super) use forward::{Cause, forward_gap, forward_removal, forward_table, request_digest};
 pub(super) use mode::mark_of_new_table;
 pub use replay::{Delivery, ReplicaStatus};
