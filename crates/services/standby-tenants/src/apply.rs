@@ -21,8 +21,8 @@ use crate::records::JsonRecord;
 use crate::wire::{Changes, Fault, OwnerChanges, RecordChange, RecordEdit, TenantRecord};
 use crate::{ChangeError, TenantsConfig};
 
-/// Every store takes such a piece: a record needs at most four operations, and the batch itself seven.
-const RECORDS_PER_PIECE: usize = (limits::SMALL_BATCH_MAX_OPS - 7) / 4;
+/// Every store takes such a piece: a record needs at most five operations, and the batch itself seven.
+const RECORDS_PER_PIECE: usize = (limits::SMALL_BATCH_MAX_OPS - 7) / 5;
 const RECORDS_PER_READ: usize = 64;
 
 /// Whether a batch may use the last room of a full store.
@@ -39,6 +39,8 @@ struct RecordStep<'a> {
     key: &'a Key,
     stored: Option<&'a Versioned>,
     sealer: Option<&'a Sealer>,
+    /// See [`TenantsConfig::new_copy`].
+    new_copy: Option<&'a str>,
 }
 
 impl TenantsConfig {
@@ -69,6 +71,12 @@ impl TenantsConfig {
         round: &Position,
         changes: &OwnerChanges,
     ) -> Result<Vec<String>, ChangeError> {
+        // First, because the stored record of the tenant is the only evidence that the queues are a predecessor's.
+        if let (RecordOwner::Tenant(id), TenantRecord::Present(portable)) =
+            (changes.owner, &changes.tenant)
+        {
+            self.remove_former_queues(round, id, portable).await?;
+        }
         let all = Vec::from_iter(&changes.records);
         let causes = match self.commit_piece(round, changes, &all, Urgency::Ordinary).await {
             Err(ChangeError::Kv(KvError::Full(_) | KvError::TooLarge(_))) => {
@@ -113,7 +121,7 @@ impl TenantsConfig {
         kv::transact(&self.runtime, || async {
             let mut batch = Batch::default();
             let site = self.guard_round(round, &mut batch).await?;
-            let causes = self.stage_records(&mut batch, changes.owner, records).await?;
+            let causes = self.stage_records(&mut batch, &site, changes.owner, records).await?;
             let is_known = match changes.owner {
                 RecordOwner::Cluster => true,
                 RecordOwner::Tenant(id) => {
@@ -133,21 +141,33 @@ impl TenantsConfig {
     async fn stage_records(
         &self,
         batch: &mut Batch,
+        site: &SiteRecord,
         owner: RecordOwner,
         records: &[&RecordChange],
     ) -> Result<Vec<String>, KvError> {
         let sealer = self.keychain.sealer().await?;
         batch.guards.extend(sealer.as_ref().map(Sealer::guard));
+        let new_copy = self.new_copy(site).await?;
         let mut causes = Vec::new();
         for some in records.chunks(RECORDS_PER_READ) {
             let keys = some.iter().map(|change| Key::control(&change.key));
             let keys = keys.collect::<Result<Vec<_>, _>>()?;
             let found = self.kv.multi_get(&keys).await?;
             for ((change, key), stored) in some.iter().zip(&keys).zip(&found) {
-                let step =
-                    RecordStep { owner, key, stored: stored.as_ref(), sealer: sealer.as_ref() };
+                let step = RecordStep {
+                    owner,
+                    key,
+                    stored: stored.as_ref(),
+                    sealer: sealer.as_ref(),
+                    new_copy: new_copy.as_deref(),
+                };
                 let staged = match &change.edit {
                     RecordEdit::Remove => self.stage_removal(batch, &step).await?,
+                    RecordEdit::Replace(value) | RecordEdit::Add(value)
+                        if control::kind_of(key) == Some(control::QUEUE) =>
+                    {
+                        self.stage_queue(batch, &step, value.as_bytes()).await?
+                    }
                     RecordEdit::Replace(value) | RecordEdit::Add(value) => {
                         self.stage_value(batch, &step, value.as_bytes())
                     }
@@ -175,9 +195,28 @@ impl TenantsConfig {
             stage_deletion(batch, step.key, stored)?;
             return Ok(Ok(()));
         }
-        match self.events.stage_removal(batch, step.key, stored).await {
+        match self.events.stage_removal(batch, step.key, stored, step.new_copy).await {
             Err(KvError::Corrupt(_)) => Ok(Err(UNREADABLE)),
             staged => staged.map(Ok),
+        }
+    }
+
+    /// The inner error concerns only this record.
+    async fn stage_queue(
+        &self,
+        batch: &mut Batch,
+        step: &RecordStep<'_>,
+        portable: &[u8],
+    ) -> Result<Result<(), &'static str>, KvError> {
+        let RecordStep { owner, key, stored, new_copy, .. } = *step;
+        if changeable_kind(key).and_then(|it| it.owner_of(key, portable)) != Some(owner) {
+            return Ok(Err(UNREADABLE));
+        }
+        match self.events.stage_definition(batch, key, stored, portable, new_copy).await {
+            Ok(true) => Ok(Ok(())),
+            Ok(false) => Ok(Err(OTHER_QUEUE)),
+            Err(KvError::Corrupt(_)) => Ok(Err(UNREADABLE)),
+            Err(error) => Err(error),
         }
     }
 
@@ -187,7 +226,7 @@ impl TenantsConfig {
         step: &RecordStep<'_>,
         portable: &[u8],
     ) -> Result<(), &'static str> {
-        let RecordStep { owner, key, stored, sealer } = *step;
+        let RecordStep { owner, key, stored, sealer, .. } = *step;
         let followed = changeable_kind(key).ok_or(UNKNOWN_KIND)?;
         if followed.owner_of(key, portable) != Some(owner) || !followed.kind.has_form(portable) {
             return Err(UNREADABLE);
@@ -199,10 +238,7 @@ impl TenantsConfig {
             return deleted.map_err(|_| UNREADABLE);
         }
         let value = match followed.form {
-            RecordForm::Queue => {
-                let staged = self.events.stage_definition(batch, key, stored, portable);
-                return staged.map_err(|_| UNREADABLE);
-            }
+            RecordForm::Queue => return Err(UNKNOWN_KIND),
             RecordForm::Sealed(field) => sealed(key, portable, field, sealer)?,
             RecordForm::Plain | RecordForm::SetupHistory | RecordForm::Tenant => portable.to_vec(),
         };
@@ -279,6 +315,7 @@ const UNREADABLE: &str =
     "the standby cannot read this record or its own copy: run `undercroft check` there";
 const NO_KEYRING: &str =
     "a machine of the standby lacks the keyring: see `undercroft status` there";
+const OTHER_QUEUE: &str = "the standby keeps the messages of another queue of this name: delete the queue at the primary, switch over, and receive them";
 const HIDDEN_KEY: &str = "the standby's configuration has another key with this id: give it the same secret or another id";
 
 fn changeable_kind(key: &Key) -> Option<FollowedKind> {

@@ -10,6 +10,7 @@ mod apply;
 mod kinds;
 mod modes;
 mod position;
+mod queues;
 mod records;
 mod round;
 mod send;

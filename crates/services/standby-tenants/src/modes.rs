@@ -25,7 +25,7 @@ impl TenantsConfig {
         site: &SiteRecord,
     ) -> Result<(), ChangeError> {
         // First, because a call of the other site would mark its tenants again.
-        self.set_following(mode == PartMode::Following, site).await?;
+        self.set_following(mode, site).await?;
         let mark = match mode {
             PartMode::Alone | PartMode::Leading => None,
             PartMode::Frozen | PartMode::Following => {
@@ -60,10 +60,12 @@ impl TenantsConfig {
         Ok(self.commit(batch).await?)
     }
 
-    async fn set_following(&self, follows: bool, site: &SiteRecord) -> Result<(), ChangeError> {
+    async fn set_following(&self, mode: PartMode, site: &SiteRecord) -> Result<(), ChangeError> {
+        let follows = mode == PartMode::Following;
         let key = Position::key()?;
         kv::transact(&self.runtime, || async {
             let mut batch = Batch::default();
+            self.stage_led_copy(&mut batch, mode, site).await?;
             let found = self.kv.get(&key).await?;
             let is_readable =
                 found.as_ref().is_some_and(|it| control::parse::<Position>(&it.value).is_some());

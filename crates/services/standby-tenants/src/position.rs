@@ -61,7 +61,9 @@ impl TenantsConfig {
         self.advance(&Position::new(site, comparison.revision), comparison.root).await?;
         let snapshot = self.kv.snapshot().await?;
         let listing = self.list(&*snapshot, &comparison.scope, usize::MAX).await?;
-        self.differences(comparison, listing.unwrap_or_default())
+        let mut listing = listing.unwrap_or_default();
+        self.doubt_queues(&*snapshot, site, &mut listing).await?;
+        self.differences(comparison, listing)
     }
 
     fn differences(

@@ -41,6 +41,9 @@ pub struct EventQueue {
     /// Format 4: whose messages it has taken so far.
     #[serde(default, skip_serializing_if = "MessageSenders::is_default")]
     pub(super) senders: MessageSenders,
+    /// Format 4: the copy of a pair of sites in which the primary was seen to have this queue too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shared_in: Option<String>,
 }
 
 /// Whose messages a queue holds. Each value includes those before it.
@@ -183,6 +186,7 @@ impl EventQueue {
             generation: None,
             sealed_secret: None,
             senders: MessageSenders::default(),
+            shared_in: None,
         }
     }
 

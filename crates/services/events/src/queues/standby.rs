@@ -26,38 +26,50 @@ pub fn queue_definition(record: &[u8]) -> Option<Vec<u8>> {
 }
 
 impl Events {
-    /// Adds to `batch` what gives the queue at `key`, whose record is `stored`, this [`queue_definition`]. Its messages stay.
+    /// Adds to `batch` what gives the queue at `key`, whose record is `stored`, this [`queue_definition`]. Its messages stay,
+    /// unless the definition is that of another queue of the same name.
+    ///
+    /// Returns `false`, and adds nothing, if a queue that must stay has the name. See [`Self::stage_removal`] for `new_copy`.
     ///
     /// # Errors
-    /// The definition or the record is damaged.
-    pub fn stage_definition(
-        &self,
-        batch: &mut Batch,
-        key: &Key,
-        stored: Option<&Versioned>,
-        definition: &[u8],
-    ) -> Result<(), KvError> {
+    /// Those of the store, or the definition or the record is damaged.
+    #[runtime::boxed]
+    pub async fn stage_definition<'a>(
+        &'a self,
+        batch: &'a mut Batch,
+        key: &'a Key,
+        stored: Option<&'a Versioned>,
+        definition: &'a [u8],
+        new_copy: Option<&'a str>,
+    ) -> Result<bool, KvError> {
         let wanted: QueueDefinition = control::decode(key, definition)?;
-        let mut queue = match stored {
-            Some(stored) => control::decode(key, &stored.value)?,
-            None => {
-                let address = QueueAddress { owner: wanted.tenant, name: wanted.name };
-                let queue =
-                    EventQueue::new(&address, QueueSettings::default(), &self.feeds.runtime);
-                batch.write(Write::Add(queue.count_key(), 0));
-                queue
+        let mut own: Option<EventQueue> =
+            stored.map(|stored| control::decode(key, &stored.value)).transpose()?;
+        // The messages of a former queue must not come under the policy of its successor.
+        if let Some(former) = own.take_if(|own| own.created_at_ms != wanted.created_at_ms) {
+            if self.must_stay(&former, new_copy).await? {
+                return Ok(false);
             }
-        };
+            former.drop_messages(batch)?;
+        }
+        let mut queue = own.unwrap_or_else(|| {
+            let address = QueueAddress { owner: wanted.tenant, name: wanted.name };
+            let queue = EventQueue::new(&address, QueueSettings::default(), &self.feeds.runtime);
+            batch.write(Write::Add(queue.count_key(), 0));
+            queue
+        });
         queue.created_at_ms = wanted.created_at_ms;
         queue.changed_at_ms = wanted.changed_at_ms;
         queue.settings = wanted.settings;
-        control::put(batch, key.clone(), stored.map(|stored| stored.revision), &queue)
+        queue.shared_in = new_copy.map(str::to_owned);
+        control::put(batch, key.clone(), stored.map(|stored| stored.revision), &queue)?;
+        Ok(true)
     }
 
     /// Adds the deletion of a queue that the primary lacks to `batch`.
     ///
-    /// A queue that holds messages of clients only loses its policy. This site took them while it was the primary, so they
-    /// exist nowhere else, and the primary may never have known the queue.
+    /// `new_copy` names the pair's copy if it began after this site last led. The primary may then never have known the
+    /// queue. So one with messages of clients stays as it is, with its policy, unless the primary had it in that copy.
     ///
     /// # Errors
     /// Those of the store.
@@ -67,17 +79,23 @@ impl Events {
         batch: &'a mut Batch,
         key: &'a Key,
         stored: &'a Versioned,
+        new_copy: Option<&'a str>,
     ) -> Result<(), KvError> {
-        let mut queue: EventQueue = control::decode(key, &stored.value)?;
-        let counter = QueueReads::new(&*self.feeds.kv, &queue).counter().await?;
-        let has_messages = counter.is_some_and(|counter| counter.messages > 0);
-        if !(has_messages && queue.is_used_by_clients()) {
+        let queue: EventQueue = control::decode(key, &stored.value)?;
+        if !self.must_stay(&queue, new_copy).await? {
             let deletion = queue.deletion(key.clone(), stored.revision)?;
             batch.guards.extend(deletion.guards);
             batch.writes.extend(deletion.writes);
-        } else if queue.settings.policy.take().is_some() {
-            control::put(batch, key.clone(), Some(stored.revision), &queue)?;
         }
         Ok(())
+    }
+
+    async fn must_stay(&self, queue: &EventQueue, new_copy: Option<&str>) -> Result<bool, KvError> {
+        let was_shared = new_copy.is_none() || queue.shared_in.as_deref() == new_copy;
+        if was_shared || !queue.is_used_by_clients() {
+            return Ok(false);
+        }
+        let counter = QueueReads::new(&*self.feeds.kv, queue).counter().await?;
+        Ok(counter.is_some_and(|counter| counter.messages > 0))
     }
 }

@@ -167,9 +167,11 @@ impl Site {
 
     /// Only changes `/site`.
     pub(super) async fn set_role(&self, role: &str, other: &Self, epoch: u64) {
+        let stored = site::read(self.kv()).await.unwrap();
+        let copy = stored.map_or(1, |(site, _)| site.copy);
         let record = json!({
             "v": 1, "pair": "01", "other_url": format!("https://{}.example", other.number),
-            "other_cluster": other.handles().cluster, "sealed_secret": "", "epoch": epoch, "copy": 1,
+            "other_cluster": other.handles().cluster, "sealed_secret": "", "epoch": epoch, "copy": copy,
             "keep_deleted_seconds": 60, "role": role,
         });
         self.put("/site", &record.to_string()).await;
@@ -266,6 +268,17 @@ impl Pair {
         primary.set_mode(PartMode::Leading).await;
         let line = Arc::new(Line { to: standby.clone(), calls: Mutex::default() });
         Self { primary, standby, line }
+    }
+
+    /// The standby is promoted, and the former primary follows it in a new copy.
+    pub(super) async fn rejoin(&self) -> Self {
+        for site in [&self.primary, &self.standby] {
+            let mut record = site.record().await;
+            record.copy += 1;
+            site.put("/site", &serde_json::to_string(&record).unwrap()).await;
+        }
+        let epoch = self.primary.record().await.epoch + 1;
+        Self::of(self.standby.clone(), self.primary.clone(), epoch).await
     }
 
     pub(super) async fn step(&self) -> SendProgress {

@@ -1,6 +1,7 @@
 //! The judges are the standby's own gate, credentials and services, and the checks of identities and queues.
 
 mod bed;
+mod queues;
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -324,7 +325,7 @@ async fn a_deleted_tenant_loses_its_keys_and_name_and_stays_while_it_has_data() 
 }
 
 #[tokio::test]
-async fn queues_follow_and_the_messages_of_a_standby_neither_expire_nor_go_with_their_queue() {
+async fn queues_follow_and_the_messages_of_a_standby_do_not_expire() {
     let pair = Pair::new().await;
     let Pair { primary: a, standby: b, .. } = &pair;
     let root = account(1);
@@ -345,9 +346,7 @@ async fn queues_follow_and_the_messages_of_a_standby_neither_expire_nor_go_with_
     };
     queues.change_queue(&copy, &shorten).await.unwrap();
     pair.sync().await;
-    for queue in queues.queues(None).await.unwrap() {
-        queues.delete_queue(&queue).await.unwrap();
-    }
+    queues.delete_queue(&queues.queue(root, "empty").await.unwrap()).await.unwrap();
     pair.sync().await;
     let mut sweeper = QueueSweeper::new(a.handles().events.clone());
     for _ in 0..2 {
