@@ -223,6 +223,12 @@ impl Backlog {
         self.notes.comparison.as_ref().is_some_and(|comparison| !comparison.is_routine)
     }
 
+    /// Whether the primary has had each version that the standby has.
+    pub(crate) fn is_compared(&self) -> bool {
+        self.evidence() == Evidence::Witnessed
+            && self.open.values().all(|slot| slot.evidence == Evidence::Witnessed)
+    }
+
     fn evidence(&self) -> Evidence {
         let was_equal = self.notes.compared_at_ms.is_some() && self.notes.unlisted == 0;
         if was_equal { Evidence::Witnessed } else { Evidence::Suspect }

@@ -21,6 +21,7 @@ mod delivery;
 mod fault;
 mod left_behind;
 mod line;
+mod losses;
 mod part;
 mod receiver;
 mod round;

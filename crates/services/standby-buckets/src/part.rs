@@ -150,8 +150,7 @@ impl SitePart for BucketsPart {
         // Collected removals come back with their deleted bucket, or expire. Without a pair nothing expires, so an operator
         // must see those that no deleted bucket takes along.
         let is_listed = |kept: &&KeptBucket| {
-            let takes_it =
-                |it: &KeptBucket| it.source == kept.source && it.cause == KeepingCause::Deleted;
+            let takes_it = |it: &KeptBucket| it.source == kept.source && it.number == 0;
             kept.cause != KeepingCause::Removed
                 || kept.shown_as.is_some()
                 || !(is_paired || all.iter().any(takes_it))
@@ -159,7 +158,7 @@ impl SitePart for BucketsPart {
         Ok(all.iter().filter(is_listed).map(shown).collect())
     }
 
-    async fn expire_kept(&self, _site: &SiteRecord) -> Result<(), PartError> {
+    async fn expire_kept(&self, site: &SiteRecord) -> Result<(), PartError> {
         let engine = &self.handles.engine;
         let now = self.handles.now();
         let is_due = {
@@ -173,7 +172,12 @@ impl SitePart for BucketsPart {
         if is_due {
             engine.sweep_stages().await.map_err(part_error)?;
         }
-        engine.expire_kept_buckets(EXPIRY_TIME).await.map_err(part_error)
+        let expired = engine.expire_kept_buckets(EXPIRY_TIME).await.map_err(part_error);
+        // The job that does this at a primary rests here, because it also fills forks.
+        if site.refusal().is_some() {
+            engine.free_deleted_snapshots(EXPIRY_TIME).await.map_err(part_error)?;
+        }
+        expired
     }
 
     async fn recover(&self, kept: &Kept, name: &str) -> Result<(), PartError> {

@@ -11,6 +11,7 @@ use tokio::sync::Mutex;
 use types::{ErrorKind, Revision, limits};
 
 use crate::fault::{Fault, part_error};
+use crate::losses;
 use crate::wire::{self, decode, encode};
 
 /// The keys of one call that are applied at once. Concurrent commits share a sync of the metadata store.
@@ -43,6 +44,7 @@ impl Receiver {
             wire::STAGE => encode(&self.stage(site, decode(body)?).await?),
             wire::PIECE => encode(&self.piece(site, decode(body)?).await?),
             wire::JOIN => encode(&self.join(site, decode(body)?).await?),
+            wire::LOSSES => encode(&losses::find(&self.engine).await.map_err(part_error)?),
             _ => {
                 let message = "this release does not know the call: upgrade the standby";
                 return Err(PartError::new(ErrorKind::NotImplemented, message));
@@ -77,12 +79,19 @@ impl Receiver {
         let address = call.address.read()?;
         let as_of = address.as_of.ok_or_else(|| wire::malformed("revision"))?;
         let ticket = Revision(call.ticket);
+        let is_compared = call.is_compared;
         let sent = call.read()?;
         match self.engine.follow_bucket(site, address.identity, as_of, ticket, &sent).await {
-            Ok(id) => Ok(wire::DescribeReply {
-                is_ticket_stale: false,
-                created_as: id.map(|id| id.get()),
-            }),
+            Ok(id) => {
+                if is_compared {
+                    let noted = self.engine.note_compared(site, &address.name, address.identity);
+                    noted.await.map_err(part_error)?;
+                }
+                Ok(wire::DescribeReply {
+                    is_ticket_stale: false,
+                    created_as: id.map(|id| id.get()),
+                })
+            }
             Err(SiteError::StaleTicket) => {
                 Ok(wire::DescribeReply { is_ticket_stale: true, created_as: None })
             }

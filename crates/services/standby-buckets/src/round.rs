@@ -225,6 +225,8 @@ impl BucketSender {
         {
             handles.engine.note_customer_keys(bucket.id, has_customer_keys).await?;
         }
+        // The standby must learn of the end, because until then its bucket counts as unsent.
+        self.must_describe |= ended.is_some();
         self.start_transfers(order);
         self.save(order).await
     }
@@ -401,7 +403,8 @@ async fn describe(order: &RoundOrder, backlog: &mut Backlog) -> Result<bool, Fau
     let (description, revision) = line.handles.engine.describe_bucket(bucket).await?;
     let mut address = address(bucket, backlog);
     address.as_of = address.as_of.max(Some(revision.0));
-    let call = wire::DescribeCall::new(address, *ticket, &description)?;
+    let mut call = wire::DescribeCall::new(address, *ticket, &description)?;
+    call.is_compared = backlog.is_compared();
     let reply: wire::DescribeReply = line.call(wire::DESCRIBE, call).await?;
     if reply.is_ticket_stale {
         return Ok(false);

@@ -15,6 +15,7 @@ use types::{BucketId, BucketName, ErrorKind, Revision};
 
 use crate::fault::{Fault, part_error};
 use crate::line::Line;
+use crate::losses::Losses;
 use crate::round::{BucketReport, BucketSender, RoundOrder};
 use crate::wire;
 
@@ -42,6 +43,7 @@ pub(crate) struct Sender {
     pruned_at: Option<Duration>,
     buckets: BTreeMap<BucketId, Tracked>,
     rounds: JoinSet<(BucketId, Box<BucketSender>)>,
+    losses: Losses,
 }
 
 /// The standby's answer to a listing.
@@ -85,6 +87,7 @@ impl Sender {
             pruned_at: None,
             buckets: BTreeMap::new(),
             rounds: JoinSet::new(),
+            losses: Losses::default(),
         }
     }
 
@@ -109,6 +112,7 @@ impl Sender {
         }
         self.start_rounds(line, &survey, at);
         self.drop_surplus(line, at).await;
+        self.losses.refresh(line).await;
         let all = async {
             while let Some(joined) = self.rounds.join_next().await {
                 self.take_round(joined)?;
@@ -269,6 +273,7 @@ impl Sender {
         let mut missing = Vec::from_iter(
             survey.damaged.iter().map(|it| of_bucket("changes", it.as_str(), damage)),
         );
+        missing.extend(self.losses.shortfalls().cloned());
         for (address, failure) in self.listing.iter().flat_map(|listing| &listing.surplus) {
             let refusal = failure.as_ref().filter(|fault| !fault.is_of_line);
             missing.extend(refusal.map(|it| of_bucket("the deletion", &address.name, &it.cause)));

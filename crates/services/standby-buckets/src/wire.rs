@@ -35,6 +35,8 @@ pub(crate) const STAGE: &str = "stage";
 pub(crate) const PIECE: &str = "piece";
 /// A [`PieceCall`] with a stage of chunks gives `()`.
 pub(crate) const JOIN: &str = "join";
+/// `()` gives a [`LossesReply`].
+pub(crate) const LOSSES: &str = "losses";
 
 /// By their numbers on the wire.
 const EVIDENCES: [Evidence; 3] = [Evidence::Unexplained, Evidence::Suspect, Evidence::Witnessed];
@@ -71,6 +73,9 @@ pub(crate) struct DescribeCall {
     access: Vec<u8>,
     #[prost(bool, tag = "6")]
     has_tenant: bool,
+    /// Set if the standby's bucket is known to have no version that the primary never had.
+    #[prost(bool, tag = "7")]
+    pub(crate) is_compared: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -206,6 +211,22 @@ pub(crate) struct PieceCall {
     pub(crate) chunks: Vec<u8>,
 }
 
+/// The bytes of one bucket that the standby knows it has lost.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Loss {
+    #[prost(string, tag = "1")]
+    pub(crate) bucket: String,
+    /// The owners of one lost blob, for people.
+    #[prost(string, tag = "2")]
+    pub(crate) example: String,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct LossesReply {
+    #[prost(message, repeated, tag = "1")]
+    pub(crate) losses: Vec<Loss>,
+}
+
 pub(crate) fn malformed(what: &str) -> PartError {
     let message = format!(
         "a message between the sites has an unreadable {what}: upgrade both to one release"
@@ -273,6 +294,7 @@ impl DescribeCall {
                 .collect(),
             access: control::encode(&sent.access)?,
             has_tenant: sent.has_tenant,
+            is_compared: false,
         })
     }
 

@@ -34,7 +34,7 @@ pub(super) struct LineState {
     pub(super) weather: Weather,
     /// The calls that may still arrive.
     pub(super) late: Vec<Call>,
-    /// The names of all calls that were made.
+    /// The names of all calls that were made, but for the periodic question about losses.
     pub(super) made: Vec<String>,
 }
 
@@ -62,7 +62,9 @@ impl PartCalls for TestLine {
         let mut overtaken = None;
         {
             let mut state = self.state.lock();
-            state.made.push(name.to_owned());
+            if name != crate::wire::LOSSES {
+                state.made.push(name.to_owned());
+            }
             let roll = match state.weather {
                 Weather::Stormy => self.dice.nonzero_u64() % 12,
                 Weather::Delays(delayed) if delayed == name => 0,

@@ -4,6 +4,7 @@ mod following;
 mod keeping;
 mod line;
 mod model;
+mod own_data;
 mod pair;
 mod site;
 mod view;
