@@ -42,6 +42,8 @@ pub struct SiteFacts {
     pub is_received: bool,
     /// Set if it had objects under clients' keys when the primary last looked.
     pub has_customer_keys: bool,
+    /// While it follows: the last [`Self::term`] in which it was known to have nothing that the primary never had.
+    pub compared_in: u64,
 }
 
 /// Why a bucket was set aside.
@@ -137,6 +139,8 @@ pub(super) struct Wire {
     is_received: bool,
     #[prost(bool, tag = "6")]
     has_customer_keys: bool,
+    #[prost(fixed64, tag = "7")]
+    compared_in: u64,
 }
 
 impl SiteFacts {
@@ -148,6 +152,7 @@ impl SiteFacts {
             position: self.position.0,
             is_received: self.is_received,
             has_customer_keys: self.has_customer_keys,
+            compared_in: self.compared_in,
         })
     }
 
@@ -161,6 +166,7 @@ impl SiteFacts {
             position: Revision(wire.position),
             is_received: wire.is_received,
             has_customer_keys: wire.has_customer_keys,
+            compared_in: wire.compared_in,
         })
     }
 }
@@ -182,6 +188,7 @@ mod tests {
             position: Revision(300),
             is_received: true,
             has_customer_keys: true,
+            compared_in: 9,
         };
         let record = Bucket {
             name: BucketName::new("photos").expect("a name"),
@@ -192,7 +199,7 @@ mod tests {
         };
         golden(
             &record,
-            "020a0670686f746f73102a180192011b080311070000000000000019090000000000000020ac0228013001",
+            "020a0670686f746f73102a1801920124080311070000000000000019090000000000000020ac0228013001390900000000000000",
         );
     }
 }

@@ -1,9 +1,10 @@
 //! Versions whose records exist, but whose bytes lack more shards than the parity covers.
 //!
 //! `judge.rs` decides that for blobs, `listing.rs` finds such versions, and `refill.rs` gives them their bytes back.
-//! `uploads.rs` aborts open uploads with such parts.
+//! `filed.rs` finds the lost blobs that have repair tasks. `uploads.rs` aborts open uploads with such parts.
 //! Not here: getting the bytes from another site (crate `replication`).
 
+mod filed;
 mod judge;
 mod listing;
 mod refill;

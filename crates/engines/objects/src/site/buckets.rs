@@ -119,7 +119,37 @@ impl Engine {
         .await
     }
 
-    /// The batch that frees the name of `found`. A bucket that the primary has not named in this term counts as unsent.
+    /// Sets [`SiteFacts::compared_in`], because the primary has found the bucket equal to its own in this term.
+    ///
+    /// # Errors
+    /// [`SiteError`].
+    #[runtime::boxed]
+    pub async fn note_compared(
+        &self,
+        site: &SiteRecord,
+        name: &BucketName,
+        identity: BucketId,
+    ) -> Result<(), SiteError> {
+        let term = term_of(site);
+        kv::transact(&self.inner.runtime, || async {
+            let found = self.find_named(name).await?.filter(|it| it.identity() == identity);
+            let mut found = found.ok_or(SiteError::NoCopy)?;
+            let facts = &mut found.record.flags.site;
+            if facts.term != term || facts.compared_in == term {
+                return Ok(Some(()));
+            }
+            facts.compared_in = term;
+            let key = bucket::key(found.home());
+            let mut batch = Batch::default();
+            batch.unchanged(key.clone(), Some(found.revision)).put(key, found.record.encode());
+            batch.frees_room();
+            Ok(self.commit_once(batch).await?.is_committed().then_some(()))
+        })
+        .await
+    }
+
+    /// The batch that frees the name of `found`. It counts as unsent if it may have what the primary never had: snapshots,
+    /// objects under clients' keys, or versions that no comparison of this term has passed.
     async fn plan_eviction(
         &self,
         site: &SiteRecord,
@@ -127,7 +157,8 @@ impl Engine {
         cause: Option<KeepingCause>,
     ) -> Result<Batch, SiteError> {
         let facts = found.record.flags.site;
-        let is_known = facts.term == term_of(site);
+        let has_own = found.record.flags.newest_snapshot > 0 || facts.has_customer_keys;
+        let is_known = facts.compared_in == term_of(site) && !has_own;
         let cause =
             cause.unwrap_or(if is_known { KeepingCause::Deleted } else { KeepingCause::Unsent });
         let mut batch = match facts.mark {
@@ -211,6 +242,7 @@ impl Description<'_> {
                 mark: SiteMark::Following,
                 identity: Some(self.identity),
                 is_received: true,
+                compared_in: term_of(self.site),
                 ..SiteFacts::default()
             },
             ..BucketFlags::default()

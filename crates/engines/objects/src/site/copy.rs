@@ -146,7 +146,12 @@ impl BucketCopy {
     /// Those of the store.
     #[runtime::boxed]
     pub async fn rows(&self, from: &RowPosition, limit: usize) -> Result<RowPage, SiteError> {
-        Ok(self.engine.version_rows(self.bucket.id, from, limit).await?)
+        let page = self.engine.version_rows(self.bucket.id, from, limit).await?;
+        // A former primary may have taken such objects after its sender last looked.
+        if page.rows.iter().any(|row| row.is_withheld) {
+            self.engine.note_customer_keys(self.bucket.id, true).await?;
+        }
+        Ok(page)
     }
 
     /// Refuses unless the bucket, as it was `read`, still takes this call. The batch must guard that revision.

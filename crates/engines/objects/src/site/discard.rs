@@ -60,8 +60,7 @@ impl Engine {
         let all = self.kept_buckets().await?;
         let mut result = Ok(());
         for of_source in all.chunk_by(|one, other| one.source == other.source) {
-            let is_recoverable =
-                |it: &KeptBucket| it.cause == KeepingCause::Deleted && it.discard.is_none();
+            let is_recoverable = |it: &KeptBucket| it.number == 0 && it.discard.is_none();
             let keeps_removals = of_source.iter().any(is_recoverable);
             for kept in of_source {
                 let is_due = match &kept.discard {
@@ -90,7 +89,7 @@ impl Engine {
     #[runtime::boxed]
     pub async fn discard_bucket(&self, kept: &KeptBucket) -> Result<(), SiteError> {
         let mut all = Vec::new();
-        if kept.cause == KeepingCause::Deleted {
+        if kept.number == 0 {
             all = self.kept_of(kept.source).await?;
             all.retain(|other| other.cause == KeepingCause::Removed);
         }

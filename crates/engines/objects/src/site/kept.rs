@@ -209,7 +209,7 @@ impl Engine {
         name: &BucketName,
     ) -> Result<(), SiteError> {
         let bucket = self.stop_expiry(kept, name).await?;
-        if kept.number == 0 && kept.cause == KeepingCause::Deleted {
+        if kept.number == 0 {
             // The newest removal of a key comes first, because a bucket without versioning takes only one.
             for removed in self.kept_of(kept.source).await?.iter().rev() {
                 if removed.cause == KeepingCause::Removed && removed.discard.is_none() {

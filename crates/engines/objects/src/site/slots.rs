@@ -298,7 +298,11 @@ impl SlotWork<'_> {
                 self.remove(&bucket, old).await?;
                 return Ok(false);
             }
-            let Some(planned) = self.plan_keeping(&bucket, old, false, AsideId::Own).await? else {
+            // While versioning is suspended, a deletion puts a marker in the place of the null version.
+            let is_deletion = new.object().is_none() && old.version.object().is_some();
+            let has_use = is_deletion && !self.copy.site.keep_deleted().is_zero();
+            let Some(planned) = self.plan_keeping(&bucket, old, has_use, AsideId::Own).await?
+            else {
                 return Ok(false);
             };
             aside = planned;

@@ -22,6 +22,7 @@ pub use work::WorkStep;
 
 use crate::engine::Engine;
 use crate::error::{Failure, SNAPSHOTS_MAX, SnapshotError};
+use crate::metadata::bucket_settings::require_writable;
 use crate::metadata::commit::Committer;
 use crate::metadata::ledger::Ledger;
 
@@ -188,9 +189,13 @@ impl Engine {
     ) -> Result<T, Failure> {
         let committer = Committer::new(self, bucket::key(home));
         kv::transact(&self.inner.runtime, || async {
-            let mut change = self.begin_list_change(home).await?;
+            let mut change = self.begin_list_change_past_fence(home).await?;
             let result = apply(&mut change)?;
             let frees_room = change.frees_room;
+            // Each site of a pair has its own snapshots, so it may delete them in every role.
+            if !frees_room {
+                require_writable(&change.bucket.flags)?;
+            }
             let mut batch = change.finish().finish();
             if frees_room {
                 batch.frees_room();
@@ -201,9 +206,15 @@ impl Engine {
     }
 
     async fn begin_list_change(&self, home: Home) -> Result<ListChange, Failure> {
+        let change = self.begin_list_change_past_fence(home).await?;
+        require_writable(&change.bucket.flags)?;
+        Ok(change)
+    }
+
+    async fn begin_list_change_past_fence(&self, home: Home) -> Result<ListChange, Failure> {
         let keys = [bucket::key(home), setting::key(home, BucketSetting::Snapshots)];
         let [found, list] = self.look(keys).await?;
-        let (bucket, ledger) = self.begin_bucket_change(home, found)?;
+        let (bucket, ledger) = self.begin_change_past_fence(home, found)?;
         let list = list.map(|list| SnapshotList::decode(&list.value)).transpose()?;
         Ok(ListChange { home, bucket, list: list.unwrap_or_default(), ledger, frees_room: false })
     }

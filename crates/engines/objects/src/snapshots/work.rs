@@ -104,6 +104,32 @@ impl Engine {
         Ok(WorkStep::Advanced(count as u64))
     }
 
+    /// Frees what deleted snapshots have kept, for about `time`. It is for a site whose jobs rest, and leaves forks alone.
+    ///
+    /// # Errors
+    /// Those of the store. One bucket's failure holds back no other.
+    #[runtime::boxed]
+    pub async fn free_deleted_snapshots(&self, time: Duration) -> Result<(), Failure> {
+        let end = self.inner.runtime.clock.monotonic().saturating_add(time);
+        let mut result = Ok(());
+        for work in self.snapshot_work().await? {
+            result = result.and(Box::pin(self.free_until(work.bucket, end)).await);
+        }
+        result
+    }
+
+    async fn free_until(&self, bucket: BucketId, end: Duration) -> Result<(), Failure> {
+        while self.inner.runtime.clock.monotonic() < end
+            && let Some((work, revision)) = self.read_work(bucket).await?
+            && work.source.is_none()
+        {
+            if let Some((_, after)) = Box::pin(self.free_page(&work)).await? {
+                self.store_position(SnapshotWork { after, ..work }, revision).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Stores the position behind a page, or without one ends the work. After a conflict the next step reads the record again.
     async fn store_position(&self, work: SnapshotWork, read: Revision) -> Result<(), Failure> {
         let key = snapshot::work_key(work.bucket);
@@ -201,7 +227,8 @@ impl Engine {
         former: FormerHead,
     ) -> Result<bool, Failure> {
         let key = key_of(entry)?;
-        let (place, mut ledger) = (Place { home: bucket.home, key: &key }, Ledger::new(self.now()));
+        let place = Place { home: bucket.home, key: &key };
+        let mut ledger = Ledger::new(self.now()).past_fence();
         ledger.bucket_unchanged(bucket)?;
         ledger.use_reserve();
         ledger.guard(Guard::Exists(entry.key.clone()));
