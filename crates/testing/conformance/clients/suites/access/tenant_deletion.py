@@ -28,6 +28,8 @@ OF_THE_CLUSTER = set(
 )
 # Marks of work. The tenant causes them, and they may be gone before a scan.
 PASSING = {"ACCESS_KEY_USE", "BLOCKED_REPLICA", "DROPPED_QUEUE", "DROPPED_TABLE", "KEY_ROTATION", "SNAPSHOT_WORK", "TABLE_WORK"}
+# Only a paired site has them. The tests of the crate `standby-tenants` delete a tenant there.
+OF_A_PAIR = {"ADOPTED_ROOT", "KEPT_BUCKET", "KEPT_TABLE", "SITE", "SITE_BUCKETS", "SITE_STATE", "SITE_TABLES", "SITE_TENANTS"}
 SWEEPERS = "access-patterns collect feed jobs key-uses lifecycle queues removed-names replication-targets restore table-indexes table-keys table-logs table-sweep".split()
 
 INVENTORY = (
@@ -143,7 +145,7 @@ class Deletion(unittest.TestCase):
         scene = Scene(NUMBER)
         self.furnish(scene)
         furnished = {kind_of(key) for key in all_records().keys() - before.keys()}
-        untested = {name for name, _ in KINDS} - furnished - KEPT - OF_THE_CLUSTER - PASSING
+        untested = {name for name, _ in KINDS} - furnished - KEPT - OF_THE_CLUSTER - PASSING - OF_A_PAIR
         self.assertFalse(untested, "give the tenant such a record, or list the kind at the top of this file")
         self.empty_and_delete(scene)
         SITE.s3.delete_bucket(Bucket="replicas")
