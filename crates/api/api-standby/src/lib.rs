@@ -3,6 +3,7 @@
 //! It verifies a call's head before it reads the body, and reads bodies within a budget. Not here: the form of signatures and the
 //! meaning of calls (crate `standby`).
 
+use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use futures::future::BoxFuture;
 use http::header::{self, HeaderValue};
 use http::request::Parts;
 use http::{Method, Request, Response};
+use iam::Iam;
 use runtime::Clock;
 use standby::{
     CALL_HEADER, CallHead, CallKind, CallReply, LinkError, LocalSite, PATH_PREFIX,
@@ -38,8 +40,12 @@ pub struct StandbyFaceConfig {
     pub credentials: Credentials,
     /// Knows their holders and limits.
     pub access_keys: AccessKeys,
-    /// Gives the tenant whose root may make this cluster a standby.
+    /// Gives the tenant whose root may make this cluster a standby, if it is an operator.
     pub root_account: Box<dyn Fn() -> AccountId + Send + Sync>,
+    /// Knows the operators.
+    pub iam: Iam,
+    /// Whether the first tenant's root is an operator without a record, as in `dev`.
+    pub root_is_operator: bool,
     /// Has the audit log.
     pub gate: Gate,
     /// The time of waits.
@@ -138,7 +144,7 @@ impl StandbyFace {
         exchange.set_operation("SiteOffer");
         let key = self.authenticate(call, exchange).await?;
         let answer = async {
-            self.require_root(&key).await?;
+            self.require_operator(&key).await?;
             let (body, _memory) = self.receive(body, call.body_len().min(SMALL_BODY_BYTES)).await?;
             self.config.site.answer_offer(call, body).await
         };
@@ -179,20 +185,27 @@ impl StandbyFace {
         }
     }
 
-    /// The primary gets all power over this cluster, so a key with any limit is not enough.
-    async fn require_root(&self, key: &AccessKey) -> Result<(), LinkError> {
-        let is_unlimited = if key.kind == CredentialKind::Configured {
+    /// The primary gets all power over this cluster, so the root of a mere tenant is not enough.
+    async fn require_operator(&self, key: &AccessKey) -> Result<(), LinkError> {
+        let unknown = |error: &dyn Error| LinkError::Unreachable(error.to_string());
+        let root_account = (self.config.root_account)();
+        let is_root = if key.kind == CredentialKind::Configured {
             true
         } else {
-            let found = self.config.access_keys.find(&key.id).await;
-            let found = found.map_err(|error| LinkError::Unreachable(error.to_string()))?;
+            let found = self.config.access_keys.find(&key.id).await.map_err(|it| unknown(&it))?;
             found.is_some_and(|it| it.user.is_none() && !it.is_disabled && !it.limits.exist())
         };
-        if is_unlimited && key.account == (self.config.root_account)() {
+        if !is_root || key.account != root_account {
+            let cause =
+                "the key must belong to the root of its first tenant, and have no policy or expiry";
+            return Err(LinkError::Refused(cause.to_owned()));
+        }
+        let trusted = self.config.root_is_operator.then_some(root_account);
+        let is_operator = self.config.iam.is_operator(&key.principal(), trusted).await;
+        if is_operator.map_err(|it| unknown(&it))? {
             return Ok(());
         }
-        let cause =
-            "the key must belong to the root of its first tenant, and have no policy or expiry";
+        let cause = "its root is no operator: run `undercroft operator add --root` there";
         Err(LinkError::Refused(cause.to_owned()))
     }
 }

@@ -290,8 +290,8 @@ fn damaged(replica: &Replica) -> Option<Shortfall> {
         what: "items or records of tables".to_owned(),
         place: NAME.to_owned(),
         count: Some(replica.unreadable),
-        cause: "they are damaged at the primary: `undercroft check` names them. Overwrite or delete them: \
-                the primary looks again within an hour, and then copies the tables afresh"
+        cause: "they are damaged at the primary: `undercroft check` names them. Copy the other items into a new table, \
+                and delete the damaged one. The primary looks again within an hour, and then copies the tables afresh"
             .to_owned(),
     })
 }

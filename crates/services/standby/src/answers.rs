@@ -149,6 +149,9 @@ impl LocalSite {
     }
 }
 
+/// The answer to a caller that this cluster is not paired with. No common key can sign it, so it arrives as mere text.
+pub(crate) const NO_MEMBER: &str = "the cluster at its address is not a member of this pair";
+
 fn stranger() -> LinkError {
-    LinkError::Refused("the cluster at its address is not a member of this pair".to_owned())
+    LinkError::Refused(NO_MEMBER.to_owned())
 }

@@ -196,7 +196,7 @@ impl LocalSite {
         Ok(())
     }
 
-    /// Answers an offer, and returns this cluster's id. The caller has verified that a root key of this cluster signed `head`.
+    /// Answers an offer, and returns this cluster's id. The caller has verified that an operator of this cluster signed `head`.
     ///
     /// # Errors
     /// The reason why this cluster is no fit standby.
@@ -213,6 +213,17 @@ impl LocalSite {
     async fn accept(&self, from: ClusterId, offer: &PairOffer) -> Result<(), SiteError> {
         self.require_fit(from, offer).await?;
         let primary_url = checked_url(&offer.primary_url, "--own-url")?;
+        let former = self.read().await?;
+        if let Some(PairReading { site, .. }) = &former
+            && (site.role != SiteRole::Standby || site.copy != 0 || site.other_cluster != from)
+        {
+            return Err(unfit(format!(
+                "it is paired with {} already, which `undercroft site remove` there ends",
+                site.other_url
+            )));
+        }
+        self.require_empty().await?;
+        // Only a cluster that could accept calls an address that the offer names.
         match self.is_at(&primary_url, from).await {
             Ok(true) => {}
             Ok(false) => {
@@ -226,16 +237,6 @@ impl LocalSite {
                 )));
             }
         }
-        let former = self.read().await?;
-        if let Some(PairReading { site, .. }) = &former
-            && (site.role != SiteRole::Standby || site.copy != 0 || site.other_cluster != from)
-        {
-            return Err(unfit(format!(
-                "it is paired with {} already, which `undercroft site remove` there ends",
-                site.other_url
-            )));
-        }
-        self.require_empty().await?;
         let history = feed::read_epoch(&*self.config.kv).await?;
         let standing = SiteStanding::newcomer(history, &offer.primary);
         self.record_pair(former.as_ref(), offer, &primary_url, from, &standing).await?;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tenancy::site::SiteRole;
 
+use crate::answers::NO_MEMBER;
 use crate::part::{CopyProgress, Shortfall};
 use crate::roles::SiteStanding;
 
@@ -148,6 +149,20 @@ impl LossReport {
         }
     }
 
+    /// Takes the cause for which a question of `own` had no answer.
+    pub(crate) fn note_silence(&mut self, own: &SiteStanding, cause: &str) {
+        self.line_error = Some(bounded_text(cause));
+        // The standby was emptied or has left the pair. A standby keeps its report, because a promotion needs it.
+        if own.leads() && self.meets_stranger() {
+            self.forget_parts();
+        }
+    }
+
+    /// Whether the cluster at the other address has denied that it belongs to the pair.
+    pub(crate) fn meets_stranger(&self) -> bool {
+        self.line_error.as_ref().is_some_and(|cause| cause.ends_with(NO_MEMBER))
+    }
+
     pub(crate) fn forget_parts(&mut self) {
         for part in &mut self.parts {
             *part = PartReport { name: std::mem::take(&mut part.name), ..PartReport::default() };
@@ -201,6 +216,19 @@ mod tests {
         }
         report.absorb(news("a", Some(4), 0));
         assert_eq!(report.parts, [news("a", Some(4), 0)]);
+    }
+
+    #[test]
+    fn a_primary_states_a_loss_beside_a_silent_standby_and_none_beside_a_stranger() {
+        let primary = SiteStanding::founder(1, 60);
+        let mut report = LossReport::blank("p", 1, ["a"].into_iter());
+        report.absorb(news("a", Some(5), 0));
+        report.note_silence(&primary, "no reply in 5 seconds");
+        assert_eq!(report.stated_loss_ms(), Some(5));
+        report.note_silence(&SiteStanding::newcomer(1, &primary), NO_MEMBER);
+        assert_eq!(report.stated_loss_ms(), Some(5));
+        report.note_silence(&primary, NO_MEMBER);
+        assert_eq!(report.stated_loss_ms(), None);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use types::units::TimeSpan;
 use crate::error::SiteError;
 use crate::line::{StandingAnswer, StandingQuestion};
 use crate::part::Shortfall;
-use crate::report::{LossReport, PartReport, bounded, bounded_text};
+use crate::report::{LossReport, PartReport, bounded};
 use crate::roles::SiteStanding;
 use crate::site::LocalSite;
 
@@ -91,7 +91,7 @@ impl LocalSite {
                     self.hold_report(report.clone(), measured_at);
                 }
             }
-            Err(error) => report.line_error = Some(bounded_text(&error.to_string())),
+            Err(error) => report.note_silence(&pair.standing, &error.to_string()),
         }
         report.left_behind = left_behind.unwrap_or(report.left_behind);
         Ok(Some(view(pair.site, &pair.standing, report)))
@@ -174,6 +174,10 @@ fn role_problem(site: &SiteRecord, own: &SiteStanding, report: &LossReport) -> O
         }
         (SiteRole::Primary, Some(other)) if other.leads() => Some(format!(
             "{url} takes writes too, until the older primary reaches the newer: stop its clients, and check the line"
+        )),
+        (SiteRole::Primary, None) if report.meets_stranger() => Some(format!(
+            "this site has no standby, because the cluster at {url} was emptied or has left the pair: correct the address \
+             with `undercroft site set`, or run `undercroft site remove` and add a new standby"
         )),
         _ => None,
     }

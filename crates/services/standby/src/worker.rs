@@ -284,7 +284,7 @@ impl LeaderTenure {
                 let theirs = theirs.aged(now.saturating_sub(answered_at));
                 report.note_answer(&pair.standing, &standing, theirs);
             }
-            Err(cause) => report.line_error = Some(bounded_text(&cause)),
+            Err(cause) => report.note_silence(&pair.standing, &cause),
         }
         if pair.site.role != SiteRole::Standby
             && let Some(left_behind) = self.left_behind.lock().clone()

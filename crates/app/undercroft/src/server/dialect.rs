@@ -30,7 +30,7 @@ pub(super) fn admin_face(
         control: control.clone(),
         credentials: keys.clone(),
         domains: config.domains.clone(),
-        root_is_operator: config.minio.is_some() || matches!(config.mode, Mode::Dev { .. }),
+        root_is_operator: is_root_operator(config),
     }))
 }
 
@@ -136,4 +136,9 @@ impl Worker for BucketFolders {
         }
         Ok(Progress::Idle(LOOK_INTERVAL))
     }
+}
+
+/// Whether the first tenant's root operates the cluster without a record.
+pub(super) fn is_root_operator(config: &ServerConfig) -> bool {
+    config.minio.is_some() || matches!(config.mode, Mode::Dev { .. })
 }

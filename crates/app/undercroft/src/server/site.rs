@@ -113,6 +113,8 @@ pub(super) fn face(
         credentials: credentials.clone(),
         access_keys: control.keyring.access_keys.clone(),
         root_account: Box::new(move || accounts.present_account(first_root)),
+        iam: control.iam.clone(),
+        root_is_operator: super::dialect::is_root_operator(config),
         gate: control.gate.clone(),
         clock: control.runtime.clock.clone(),
         // A standby takes no bodies of tables from clients, so their share is free.

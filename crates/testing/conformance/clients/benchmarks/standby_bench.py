@@ -120,6 +120,7 @@ class Pair:
         self.line = DelayedLine(self.standby.endpoint)
         way_back = DelayedLine(self.primary.endpoint)
         self.line.round_trip_s = way_back.round_trip_s = ROUND_TRIP_S
+        self.standby.ask("operator", "add", "--root")
         self.primary.ask("site", "add", "--to", self.line.url, "--own-url", way_back.url, "--key-file", "-", stdin=f"{ROOT.key_id}:{ROOT.secret}")
         self.primary.catch_up()
 

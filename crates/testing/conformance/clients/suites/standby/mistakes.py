@@ -58,6 +58,9 @@ def wrong_pairings(pair: Pair) -> None:
         site.ask("one-address", "on")
     round = Round(pair, seed=0)
 
+    empty.ask("operator", "remove", "--root")
+    full.refuses(*add, saying="operator add --root")
+    empty.ask("operator", "add", "--root")
     own_key = pair.key_file(full)
     empty.refuses(*pair.add_command(empty, full, own_key), saying="not empty")
     full.refuses(*pair.add_command(full, full, own_key), saying="is this cluster")
@@ -84,6 +87,8 @@ def foreign_primaries(pair: Pair) -> None:
     """Another cluster with the standby's root key, and then an empty one at the primary's own address."""
     round = paired(pair)
     standby = pair.standby
+    pair.primary.ask("operator", "add", "--root")
+    pair.catch_up()
     root = round.ledger.roots[ROOT]
     key_file = pair.folder / "root.key"
     key_file.touch(0o600)

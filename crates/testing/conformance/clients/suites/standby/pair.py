@@ -35,7 +35,8 @@ class Pair:
         self.standby.found()
 
     def key_file(self, site: Site) -> Path:
-        """A file with a new root key of `site`."""
+        """A file with a new key of the root of `site`, who becomes an operator."""
+        site.ask("operator", "add", "--root")
         key = site.new_key()
         path = site.home / "site.key"
         path.touch(0o600)
