@@ -19,7 +19,7 @@ pub async fn check(world: &mut World, dead: &[usize], start: &State, events: &[E
     let alive: Vec<usize> =
         (0..world.engines.len()).filter(|engine| !dead.contains(engine)).collect();
     let witness = *alive.first().expect("somebody lives");
-    let seen = world.run(world.seen(witness)).await;
+    let seen = world.run(Box::pin(world.seen(witness))).await;
     assert!(
         explains(start, events, &seen),
         "no order of these explains what was told and found:\n{events:#?}\n{}",
@@ -39,7 +39,7 @@ pub async fn check(world: &mut World, dead: &[usize], start: &State, events: &[E
             Err(wrong) => assert!(round < ROUNDS_MAX, "after {round} rounds: {wrong}"),
         }
     }
-    let after = world.run(world.seen(engines[0])).await;
+    let after = world.run(Box::pin(world.seen(engines[0]))).await;
     assert!(after == seen, "the background changed what clients see: {}", brief(&after));
 }
 
