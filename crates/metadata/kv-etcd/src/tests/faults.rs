@@ -318,6 +318,8 @@ async fn the_leader_is_killed_in_mid_load() {
 async fn histories_stay_linearizable_when_the_leader_is_killed() {
     soak::needs!(Program("etcd"));
     let mut cluster = Cluster::start(3, &[]);
+    // On a busy machine the first election outlasts the deadline below.
+    leader(&cluster).await;
     let options = EtcdOptions { deadline: Duration::from_secs(3), ..cluster.options() };
     let mut doors: Vec<Arc<dyn Kv>> = Vec::new();
     for _ in 0..2 {
