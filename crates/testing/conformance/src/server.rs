@@ -41,6 +41,11 @@ impl Launch {
         Self::dev(scratch).arg(format!("--metadata-replicas={}", soak::size(1, 5)))
     }
 
+    /// [`Self::dev`] with one drive, and therefore one replica of the metadata in `make soak` too.
+    pub fn one_drive(scratch: &Scratch) -> Self {
+        Self::dev(scratch).arg("--nodes=1").arg("--metadata-replicas=1")
+    }
+
     /// `undercroft serve` with one `--data` for each of `drives` (names inside `scratch`).
     pub fn serve(scratch: &Scratch, drives: &[&str]) -> Self {
         let path = |name: &str| scratch.path().join(name).display().to_string();

@@ -41,7 +41,7 @@ fn transfers_of_tables_act_as_their_caller_and_end_with_a_result_or_a_cause() {
     soak::needs!(Python);
     let scratch = Scratch::with_other_account();
     let audit = scratch.data().with_extension("audit").display().to_string();
-    let launch = Launch::light(&scratch).arg("--nodes=1").arg(format!("--audit-log={audit}"));
+    let launch = Launch::one_drive(&scratch).arg(format!("--audit-log={audit}"));
     let server = started(&launch);
     let suite = script("tables/table_transfers.py", &server, &scratch);
     pass(suite.env("UC_AUDIT_LOG", &audit).env("UC_ADMIN", server.admin()));

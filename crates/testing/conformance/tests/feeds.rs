@@ -43,9 +43,9 @@ impl Site {
 
     fn with_flags(more: &[&str]) -> Self {
         let scratch = Scratch::with_other_account();
-        let flags = ["--nodes=1", LOOPBACK, "--lifecycle-day=1s", "--feed-limit=200"];
+        let flags = [LOOPBACK, "--lifecycle-day=1s", "--feed-limit=200"];
         let flags = flags.iter().chain(more).copied();
-        let server = started(&flags.fold(Launch::light(&scratch), Launch::arg));
+        let server = started(&flags.fold(Launch::one_drive(&scratch), Launch::arg));
         Self { server, scratch }
     }
 
@@ -94,7 +94,7 @@ fn nats_is_reached_on_several_servers_and_with_each_kind_of_login() {
     let made = openssl.output().expect("openssl runs");
     assert!(made.status.success(), "{made:?}");
     let trusted = format!("--outbound-ca-file={}", scratch.path().join("nats.pem").display());
-    let server = started(&Launch::light(&scratch).arg("--nodes=1").arg(LOOPBACK).arg(trusted));
+    let server = started(&Launch::one_drive(&scratch).arg(LOOPBACK).arg(trusted));
     pass(script("feeds/nats_suite.py", &server, &scratch));
     Site { server, scratch }.finish();
 }

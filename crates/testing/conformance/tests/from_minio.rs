@@ -10,7 +10,7 @@ const PORTS: usize = 4;
 pub(crate) fn pass(script: &str, classes: &[&str]) {
     // A client takes its environment from a server.
     let scratch = Scratch::new();
-    let server = started(&Launch::light(&scratch).arg("--nodes=1"));
+    let server = started(&Launch::one_drive(&scratch));
     let ports = [(); PORTS].map(|()| servers::free_port().to_string()).join(" ");
     let script = Client::script(script, &server, &scratch).args(classes);
     server.stop();

@@ -10,7 +10,7 @@ fn a_new_cluster_serves_every_api_at_one_address() {
     soak::needs!(Python);
     let scratch = Scratch::new();
     let audit_log = scratch.path().join("audit.jsonl").display().to_string();
-    let launch = Launch::light(&scratch).arg("--nodes=1").arg(format!("--audit-log={audit_log}"));
+    let launch = Launch::one_drive(&scratch).arg(format!("--audit-log={audit_log}"));
     let server = started(&launch);
     server.await_log("aws dynamodb list-tables");
     assert!(!server.log().contains("--endpoint-url"), "{}", server.log());
@@ -20,7 +20,7 @@ fn a_new_cluster_serves_every_api_at_one_address() {
 #[test]
 fn an_upgraded_cluster_keeps_its_tables_apart_until_an_operator_switches() {
     let scratch = Scratch::new();
-    let launch = Launch::light(&scratch).arg("--nodes=1");
+    let launch = Launch::one_drive(&scratch);
     let dir = scratch.data().display().to_string();
     let ask = |words: [&str; 2]| {
         undercroft(&scratch, &[words.as_slice(), &["--json", "--dir", &dir]].concat()).json()

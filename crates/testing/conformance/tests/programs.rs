@@ -21,7 +21,7 @@ fn opentofu_applies_the_example_and_then_plans_no_change() {
 fn terragrunt_bootstraps_its_state_over_tls() {
     soak::needs!(Python, Pinned("tofu"), Pinned("terragrunt"));
     let scratch = Scratch::new();
-    let server = started(&Launch::light(&scratch).arg("--nodes=1").arg("--tls-self-signed"));
+    let server = started(&Launch::one_drive(&scratch).arg("--tls-self-signed"));
     let authority = scratch.data().join("meta/tls/ca.pem").display().to_string();
     let script = Client::script("programs/terragrunt.py", &server, &scratch);
     script.env("AWS_CA_BUNDLE", &authority).succeed();

@@ -10,8 +10,7 @@ const TOKEN: &str = "the-token-of-this-test";
 fn run(name: &str) {
     let scratch = Scratch::new();
     let audit_log = scratch.path().join("audit.jsonl").display().to_string();
-    let launch = Launch::light(&scratch)
-        .arg("--nodes=1")
+    let launch = Launch::one_drive(&scratch)
         .arg(LOOPBACK)
         .arg("--website-domain=sites.test")
         .arg(format!("--audit-log={audit_log}"))
