@@ -18,7 +18,9 @@ def main() -> None:
 
     keys = [entry["Key"] for entry in s3.list_objects_v2(Bucket="lake")["Contents"] if entry["Key"].endswith(".parquet")]
     bodies = [s3.get_object(Bucket="lake", Key=key)["Body"].read() for key in keys]
-    totals = [pyarrow.parquet.read_table(io.BytesIO(body))["total"].to_pylist() for body in bodies]
+    # A thread of pyarrow that still holds a Python file aborts the interpreter's exit.
+    files = [pyarrow.parquet.ParquetFile(io.BytesIO(body), pre_buffer=False) for body in bodies]
+    totals = [file.read(use_threads=False)["total"].to_pylist() for file in files]
     # The deletion has rewritten the file, and the first snapshot keeps the old one.
     assert sorted(totals) == [[10, 20, 30], [20, 30]], totals
 
