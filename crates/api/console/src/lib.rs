@@ -15,6 +15,7 @@ mod files;
 mod filters;
 mod guards;
 mod login;
+mod offers;
 mod pages;
 mod problem;
 mod reply;

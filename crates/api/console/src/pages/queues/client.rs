@@ -1,11 +1,9 @@
-//! Calls SQS about the queues of the visitor's tenant, and asks the gate which calls it would allow.
+//! Calls SQS about the queues of the visitor's tenant.
 
 use std::collections::BTreeMap;
 
 use serde::Serialize;
 use serde_json::{Value, json};
-use tenancy::ExplainedCaller;
-use tenancy::policy::Decision;
 use types::QueueName;
 
 use crate::faces::FaceClient;
@@ -114,14 +112,7 @@ pub(super) fn arn(visit: &Visit, name: &str) -> Result<String, Problem> {
     Ok(format!("arn:aws:sqs:{region}:{}:{name}", visit.login()?.who.account))
 }
 
-/// Whether a page offers `operation` on the queue `name`. This grants nothing, because the face decides each request.
+/// Whether a page offers `operation` on the queue `name`.
 pub(super) async fn may(visit: &Visit, operation: &str, name: &str) -> Result<bool, Problem> {
-    let caller = ExplainedCaller::Signer(visit.login()?.key.principal());
-    let action = format!("sqs:{operation}");
-    let arn = arn(visit, name)?;
-    let keys = front::client_keys(&visit.head.headers);
-    let gate = &visit.config.control.gate;
-    let explained = gate.explain(&caller, (&action, &arn), &visit.context(), &keys).await;
-    let explained = explained.map_err(|refusal| Problem::of_kind(refusal.kind(), refusal))?;
-    Ok(explained.decision == Decision::Allow)
+    visit.may(&format!("sqs:{operation}"), &arn(visit, name)?).await
 }
