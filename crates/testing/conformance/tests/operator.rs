@@ -62,6 +62,9 @@ fn status_says_how_a_shrunken_server_gets_its_replicas_back() {
 fn a_mixed_cluster_serves_rolls_back_and_is_finalized() {
     soak::needs!(Python);
     play_steps("2,2,2+keyring+former", "upgrade,lose_first_drive");
+    if soak::is_on() {
+        conformance::run_model("suites.operate.upgrade_tour", &[]);
+    }
 }
 
 #[test]

@@ -65,6 +65,7 @@ class Machine:
         self.url = free_url() if "url" in options else None
         self.s3_address = f"{ADDRESS}:0"
         self.is_former = "former" in options
+        self.former_format = 2
         self.process: subprocess.Popen[bytes] | None = None
         self.log = home / "log"
         self._log_offset = 0
@@ -95,7 +96,8 @@ class Machine:
 
     def spawn(self) -> None:
         listeners = [f"--s3-listen={self.s3_address}", f"--tables-listen={ADDRESS}:0", f"--admin-listen={ADDRESS}:0"]
-        self.launch([self.binary(), "serve", *self.places(), *self.reach(), *listeners, *["--speaks=2"] * self.is_former], self.environment)
+        speaks = [f"--speaks={self.former_format}"] if self.is_former else []
+        self.launch([self.binary(), "serve", *self.places(), *self.reach(), *listeners, *speaks], self.environment)
 
     def launch(self, command: list[str], environment: dict[str, str]) -> None:
         with self.log.open("ab") as log:

@@ -10,8 +10,10 @@ from .machine import Machine, eventually, expect, free_url
 
 
 class SecondSite:
-    def __init__(self, home: Path, clock: dict[str, str]) -> None:
-        self.machine = Machine(home, 1, set(), "")
+    def __init__(self, home: Path, clock: dict[str, str], former_format: int | None = None) -> None:
+        """With a `former_format`, the site runs the former release."""
+        self.machine = Machine(home, 1, {"former"} if former_format else set(), "")
+        self.machine.former_format = former_format or self.machine.former_format
         # The links must find it again after a restart.
         self.machine.s3_address = free_url().removeprefix("grpc://")
         self.machine.environment |= clock
@@ -34,10 +36,13 @@ class SecondSite:
 
         eventually(is_current)
 
+    def client(self) -> Any:
+        return client("s3", self.url, self.key)
+
     def create_bucket(self, name: str) -> None:
-        client("s3", self.url, self.key).create_bucket(Bucket=name)
+        self.client().create_bucket(Bucket=name)
 
     def contents(self) -> dict[str, list[tuple[Any, ...]]]:
         """All versions of all buckets."""
-        s3 = client("s3", self.url, self.key)
+        s3 = self.client()
         return {bucket["Name"]: versions(s3, bucket["Name"]) for bucket in s3.list_buckets()["Buckets"]}
