@@ -98,12 +98,14 @@ async fn conforms_and_is_linearizable_through_two_routers_while_ranges_move_and_
         let store = async || {
             emptied(&urls[opened.fetch_add(1, Ordering::Relaxed) % 2]).await as Arc<dyn Kv>
         };
-        runtime.block_on(conformance::run(store));
+        let passes = soak::size(conformance::Passes::InTurn, conformance::Passes::Both);
+        let profile = conformance::Profile { passes, ..conformance::Profile::default() };
+        runtime.block_on(conformance::run_with(profile, store));
         is_done.store(true, Ordering::Relaxed);
     };
     std::thread::scope(|scope| {
         let suite = scope.spawn(suite);
-        for (round, checks) in [12, 75].into_iter().enumerate() {
+        for (round, checks) in soak::size([6, 37], [12, 75]).into_iter().enumerate() {
             while opened.load(Ordering::Relaxed) < checks && !suite.is_finished() {
                 std::thread::park_timeout(Duration::from_millis(20));
             }

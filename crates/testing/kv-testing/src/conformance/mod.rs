@@ -50,6 +50,22 @@ pub struct Profile {
     pub value_bytes: usize,
     /// Whether an empty store can be filled from another.
     pub imports: bool,
+    pub passes: Passes,
+}
+
+/// How the checks are divided between a plain store and a [`Lossy`] one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Passes {
+    /// Every check runs on both.
+    Both,
+    /// Every check runs once, on the two in turn. This halves the time of a slow engine outside a soak.
+    InTurn,
+}
+
+impl Passes {
+    fn includes(self, pass: usize, check: usize) -> bool {
+        self == Self::Both || check % 2 == pass
+    }
 }
 
 impl Default for Profile {
@@ -59,6 +75,7 @@ impl Default for Profile {
             batch_bytes: limits::KV_BATCH_MAX_BYTES,
             value_bytes: limits::KV_VALUE_MAX_BYTES,
             imports: true,
+            passes: Passes::Both,
         }
     }
 }
@@ -172,12 +189,15 @@ where
     F: Fn() -> Fut,
     Fut: Future<Output = Arc<dyn Kv>>,
 {
-    for lossy in [false, true] {
+    for (pass, lossy) in [false, true].into_iter().enumerate() {
         let make = || async {
             let store = make().await;
             if lossy { Arc::new(Lossy::new(store)) as Arc<dyn Kv> } else { store }
         };
         for (index, (name, check)) in CHECKS.iter().enumerate() {
+            if !profile.passes.includes(pass, index) {
+                continue;
+            }
             tracing::info!(name, lossy, "checking");
             let store = make().await;
             let client = Client::open(store.clone(), 1 + index as u64, profile).await;
@@ -185,7 +205,10 @@ where
             // Whether it was closed already is the check's business.
             let _ = store.close(Duration::from_secs(30)).await;
         }
-        for (name, check) in IMPORT_CHECKS.iter().filter(|_| profile.imports) {
+        for (index, (name, check)) in IMPORT_CHECKS.iter().enumerate() {
+            if !profile.imports || !profile.passes.includes(pass, index) {
+                continue;
+            }
             tracing::info!(name, lossy, "checking");
             let store = make().await;
             check(store.clone(), profile).await;
