@@ -154,6 +154,14 @@ impl FaceCall<'_> {
         Self { request: self.request.header(name, value), ..self }
     }
 
+    /// Adds headers whose names or bytes a reply has given.
+    pub(crate) fn headers(mut self, headers: http::HeaderMap) -> Self {
+        if let Some(own) = self.request.headers_mut() {
+            own.extend(headers);
+        }
+        self
+    }
+
     pub(crate) fn body(self, body: impl Into<Bytes>) -> Self {
         Self { body: body.into(), ..self }
     }
