@@ -1,6 +1,6 @@
 """Measures the costs that two cores, one SSD and loopback hide. Run it with `cargo measure hardware`.
 
-The stores lie in the current directory. docs/reference/performance.md describes the method.
+The stores lie in the current directory. docs/internals/benchmarks.md describes the method.
 """
 
 import argparse
