@@ -1,8 +1,10 @@
-// The behaviour that all pages share: dialogs, copying, local times and live parts.
+// The behaviour that all pages share: dialogs, the results of forms, copying, local times and live parts.
 
 const LIVE_PAUSE_MS = 2000;
 const COPIED_MS = 1500;
-const LOCAL_TIME = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "short" });
+const ZONE = new Intl.DateTimeFormat(undefined, { timeZoneName: "short" });
+/** The section whose form led to this page. */
+const formSection = location.hash.slice(1);
 
 /**
  * Says `text` to screen readers.
@@ -25,6 +27,8 @@ export async function refresh(selector) {
   if (!reply.ok) throw new Error(reply.statusText);
   const page = new DOMParser().parseFromString(await reply.text(), "text/html");
   localiseTimes(page);
+  const result = document.querySelector(".result");
+  if (result) placeResult(page, result.cloneNode(true));
   for (const part of document.querySelectorAll(selector)) {
     const fresh = page.getElementById(part.id);
     if (fresh && !isInUse(part)) update(part, fresh);
@@ -63,6 +67,18 @@ function isInUse(part) {
 }
 
 /**
+ * Prints a time as the server's pages do, but in the browser's zone: `2026-03-15 09:00 CET`.
+ * @param {Date} date
+ * @param {boolean} [hasSeconds]
+ * @returns {string}
+ */
+export function localTime(date, hasSeconds = false) {
+  const shifted = new Date(date.getTime() - date.getTimezoneOffset() * 60_000).toISOString();
+  const zone = ZONE.formatToParts(date).find(({ type }) => type === "timeZoneName")?.value;
+  return `${shifted.slice(0, hasSeconds ? 19 : 16).replace("T", " ")} ${zone}`;
+}
+
+/**
  * @param {Document} page
  * @returns {void}
  */
@@ -71,8 +87,86 @@ function localiseTimes(page) {
     const date = new Date(time.dateTime);
     if (Number.isNaN(date.getTime())) continue;
     time.title = time.dateTime;
-    time.textContent = LOCAL_TIME.format(date);
+    time.textContent = localTime(date, "seconds" in time.dataset);
   }
+}
+
+/**
+ * The name of a section in a URL's fragment: its id, or else its heading.
+ * @param {Element} section
+ * @returns {string}
+ */
+function anchorOf(section) {
+  return encodeURIComponent(section.id || (section.querySelector("h2")?.textContent ?? ""));
+}
+
+/**
+ * Makes the answer to `form` return to the form's section. The browser keeps the fragment across the redirect.
+ * @param {HTMLFormElement} form
+ * @returns {void}
+ */
+function aimAtSection(form) {
+  const dialog = form.closest("dialog");
+  const opener = dialog && document.querySelector(`[data-open="${CSS.escape(dialog.id)}"]`);
+  const section = opener?.closest("section") ?? form.closest("section");
+  // On a page that is not scrolled, the result shows below the heading, and nothing needs to move.
+  const anchor = section && scrollY > 0 ? anchorOf(section) : "";
+  // A field named `action` hides the property of that name.
+  const target = new URL(form.getAttribute("action") ?? "", location.href);
+  target.hash = anchor;
+  form.setAttribute("action", target.href);
+}
+
+/**
+ * @param {Document} page
+ * @returns {Element | undefined}
+ */
+function findFormSection(page) {
+  return [...page.querySelectorAll("main section")].find((section) => formSection && anchorOf(section) === formSection);
+}
+
+/**
+ * Puts the notice or the error of a form below the heading of its section.
+ * @param {Document} page
+ * @param {Node} result
+ * @returns {void}
+ */
+function placeResult(page, result) {
+  const section = findFormSection(page);
+  const body = section?.querySelector(":scope > header + .stack");
+  const heading = section?.querySelector(":scope > :is(h2, :has(h2)):first-child");
+  if (body) body.prepend(result);
+  else if (heading) heading.after(result);
+  else section?.prepend(result);
+}
+
+/** @returns {void} */
+function returnToSection() {
+  const section = findFormSection(document);
+  const result = document.querySelector("main > :is(#notice, #failure)");
+  if (section && result instanceof HTMLElement) {
+    result.classList.add("result");
+    placeResult(document, result);
+    result.tabIndex = -1;
+    result.focus({ preventScroll: true });
+  }
+  if (result || document.getElementById("failure")) section?.scrollIntoView();
+}
+
+/**
+ * Opens a refused dialog again, and leads to the error of a refused form.
+ * @returns {void}
+ */
+function showRefusal() {
+  const refused = document.querySelector("dialog[data-reopen]");
+  if (refused instanceof HTMLDialogElement) refused.showModal();
+  const wrong = document.querySelector("[aria-invalid], form #failure.callout");
+  if (!(wrong instanceof HTMLElement)) return;
+  wrong.closest("details")?.toggleAttribute("open", true);
+  if (wrong.id === "failure") wrong.tabIndex = -1;
+  wrong.focus();
+  if (wrong instanceof HTMLInputElement && wrong.type === "text") wrong.setSelectionRange(wrong.value.length, wrong.value.length);
+  document.getElementById("failure")?.scrollIntoView({ block: "nearest" });
 }
 
 /** @returns {Promise<void>} */
@@ -119,6 +213,7 @@ document.addEventListener("submit", (event) => {
   if (!(form instanceof HTMLFormElement) || form.method !== "post" || event.defaultPrevented) return;
   if (form.ariaBusy) event.preventDefault();
   form.ariaBusy = "true";
+  aimAtSection(form);
 });
 addEventListener("pageshow", () => {
   for (const form of document.forms) form.ariaBusy = null;
@@ -132,12 +227,6 @@ if (address.searchParams.has("done")) {
 }
 
 localiseTimes(document);
-const refused = document.querySelector("dialog[data-reopen]");
-if (refused instanceof HTMLDialogElement) refused.showModal();
-const wrong = document.querySelector("[aria-invalid], [data-error]");
-if (wrong instanceof HTMLElement) {
-  wrong.closest("details")?.toggleAttribute("open", true);
-  wrong.focus();
-  if (wrong instanceof HTMLInputElement && wrong.type === "text") wrong.setSelectionRange(wrong.value.length, wrong.value.length);
-}
+returnToSection();
+showRefusal();
 void followLiveParts();

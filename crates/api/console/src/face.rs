@@ -14,6 +14,7 @@ use serde_json::json;
 
 use crate::config::ConsoleConfig;
 use crate::fields::Fields;
+use crate::offers::MenuOffers;
 use crate::problem::Problem;
 use crate::reply::{DONE, Link, Outcome, Reply, redirect, with_body};
 use crate::routes::{self, Audience, Route, RouteMatch};
@@ -31,10 +32,21 @@ const MEMORY_BYTES: usize = 32 << 20;
 const ARCHIVE_MEMORY_BYTES: usize = 128 << 20;
 const MEMORY_WAIT: Duration = Duration::from_secs(10);
 /// The pages on the cluster must appear while the metadata does not answer.
-const ROLE_WAIT: Duration = Duration::from_millis(500);
+const FRAME_WAIT: Duration = Duration::from_millis(500);
 const HTML: &str = "text/html; charset=utf-8";
 
 type Answer = Result<Response<ReplyBody>, Problem>;
+
+/// The parts of a page's frame that need the metadata.
+struct FrameFacts {
+    /// The reason for which this site takes no writes.
+    read_only: Option<String>,
+    menu: MenuOffers,
+}
+
+impl FrameFacts {
+    const UNKNOWN: Self = Self { read_only: None, menu: MenuOffers::ALL };
+}
 
 /// Answers browsers.
 pub struct ConsoleFace {
@@ -59,7 +71,7 @@ impl Face for ConsoleFace {
             let (mut visit, path) = self.begin(request, exchange);
             let mut response = match self.run(&mut visit, &path, exchange).await {
                 Ok(response) => response,
-                Err(problem) => self.refuse(&visit, &problem, exchange),
+                Err(problem) => self.refuse(&visit, &problem, exchange).await,
             };
             guards::harden(&visit.head, response.headers_mut());
             response
@@ -174,8 +186,8 @@ impl ConsoleFace {
             |link: Link| redirect(&format!("{}{}", visit.root, link.with(DONE, action).as_str()));
         match outcome? {
             Reply::Page(template, data) => {
-                let read_only = self.read_only_banner(visit).await;
-                let page = self.render(visit, template, data, failure, read_only.as_deref())?;
+                let facts = self.frame_facts(visit).await;
+                let page = self.render(visit, template, data, failure, &facts)?;
                 let memory = self.memory.of(claimant).reserve(page.len()).await?;
                 let status = failure.map_or(StatusCode::OK, |problem| problem.status);
                 Ok(with_body(status, HTML, memory.attach(page)))
@@ -186,11 +198,18 @@ impl ConsoleFace {
         }
     }
 
+    async fn frame_facts(&self, visit: &Visit) -> FrameFacts {
+        let clock = &*self.config.control.runtime.clock;
+        let menu = runtime::timeout(clock, FRAME_WAIT, visit.menu_offers());
+        let (read_only, menu) = futures::join!(self.read_only_banner(visit), menu);
+        FrameFacts { read_only, menu: menu.and_then(Result::ok).unwrap_or(MenuOffers::ALL) }
+    }
+
     /// The reason for which this site takes no writes. It names the other site, so it needs a login.
     async fn read_only_banner(&self, visit: &Visit) -> Option<String> {
         visit.login.as_ref()?;
         let control = &self.config.control;
-        let answer = runtime::timeout(&*control.runtime.clock, ROLE_WAIT, control.write_refusal());
+        let answer = runtime::timeout(&*control.runtime.clock, FRAME_WAIT, control.write_refusal());
         // An unknown role shows no banner. The gate still refuses each write with the same words.
         answer.await?.ok()?.map(|refusal| refusal.to_string())
     }
@@ -201,7 +220,7 @@ impl ConsoleFace {
         template: &str,
         data: Value,
         failure: Option<&Problem>,
-        read_only: Option<&str>,
+        facts: &FrameFacts,
     ) -> Result<String, Problem> {
         let frame = json!({
             "root": visit.root,
@@ -211,7 +230,8 @@ impl ConsoleFace {
             "version": self.config.control.version,
             "has_tables": self.config.tables.is_some(),
             "notice": routes::notice(visit.query.text(DONE)),
-            "read_only": read_only,
+            "read_only": facts.read_only,
+            "menu_offers": facts.menu,
             "failure": failure,
             "failed_form": failure.map(|_| visit.form.text("_form")),
             "typed": failure.map(|_| visit.form.by_name()),
@@ -220,7 +240,7 @@ impl ConsoleFace {
     }
 
     /// Scripts get JSON, a visitor without a login goes to sign in, and all others get a page.
-    fn refuse(
+    async fn refuse(
         &self,
         visit: &Visit,
         problem: &Problem,
@@ -239,7 +259,12 @@ impl ConsoleFace {
                 "request_id": visit.info.id.to_string(),
             });
             let data = minijinja::value::Serde(data).into();
-            let page = self.render(visit, "error.html", data, None, None);
+            // A server that is busy or failing gets no further work.
+            let facts = match problem.status.is_client_error() {
+                true => self.frame_facts(visit).await,
+                false => FrameFacts::UNKNOWN,
+            };
+            let page = self.render(visit, "error.html", data, None, &facts);
             page.map(|page| with_body(problem.status, HTML, page))
         };
         response.unwrap_or_else(|_| {

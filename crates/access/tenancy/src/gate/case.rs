@@ -17,6 +17,7 @@ use crate::policy::{
     ObjectState, Policies, Reason, RequestContext, Subject, Verdict, decide, may_allow, must_allow,
 };
 use crate::sharing::BucketSharing;
+use crate::site::NotPrimary;
 
 /// [`decide`], or a function that decides by a part of the policies.
 pub(super) type DecisionRule = for<'a> fn(&AccessRequest<'_>, &Policies<'a>) -> Verdict<'a>;
@@ -194,6 +195,13 @@ impl Case {
         Ok(None)
     }
 
+    /// The reason for which this site takes no writes of the caller or for the owner.
+    pub(super) fn write_refusal(&self, gate: &Gate) -> Option<NotPrimary> {
+        let mut tenants = self.other_owner.iter().chain(&self.caller_tenant);
+        let mark = tenants.find_map(|tenant| tenant.read_only.clone());
+        mark.or_else(|| gate.write_hold.refusal())
+    }
+
     /// Refuses a write on a site that takes none, and reports that refusal.
     pub(super) fn require_site(
         &self,
@@ -205,9 +213,7 @@ impl Case {
         if effect == Effect::Read {
             return Ok(());
         }
-        let mut tenants = self.other_owner.iter().chain(&self.caller_tenant);
-        let mark = tenants.find_map(|tenant| tenant.read_only.clone());
-        let Some(refusal) = mark.or_else(|| gate.write_hold.refusal()) else { return Ok(()) };
+        let Some(refusal) = self.write_refusal(gate) else { return Ok(()) };
         let reason = Reason::Rule("this site takes no writes");
         let verdict = Verdict { decision: Decision::Deny, reason, steps: 0 };
         let access_key = requester.caller.principal().map(|principal| &principal.access_key);

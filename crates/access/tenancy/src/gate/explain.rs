@@ -155,7 +155,7 @@ impl Gate {
         })
     }
 
-    async fn case_of_arn(
+    pub(super) async fn case_of_arn(
         &self,
         caller: Caller<'_>,
         action: &str,

@@ -16,6 +16,7 @@ mod implied;
 mod key_uses;
 mod ordinary;
 mod pace;
+mod prospects;
 mod queue;
 mod resolve;
 mod services;

@@ -135,6 +135,32 @@ pub(crate) fn decide_denies_under<'a>(
     }
 }
 
+/// Allows if any values of the open keys and any stored object might get the request allowed.
+pub(crate) fn decide_prospect<'a>(
+    request: &AccessRequest<'_>,
+    policies: &Policies<'a>,
+) -> Verdict<'a> {
+    let effort = Effort::default();
+    verdict_of(&favourable_pass(request, policies, KnowledgeLevel::Request, &effort), policies)
+}
+
+/// [`decide_prospect`] for any one resource that begins with `request.resource`.
+pub(crate) fn decide_prospect_under<'a>(
+    request: &AccessRequest<'_>,
+    policies: &Policies<'a>,
+) -> Verdict<'a> {
+    let effort = Effort::default();
+    let pass = favourable_pass(request, policies, KnowledgeLevel::Request, &effort);
+    verdict_of(&EvaluationPass { is_prefix: true, ..pass }, policies)
+}
+
+fn verdict_of<'a>(pass: &EvaluationPass<'_>, policies: &Policies<'a>) -> Verdict<'a> {
+    match evaluate(pass, policies) {
+        Ok(reason) => verdict(Decision::Allow, reason, pass.effort),
+        Err(reason) => verdict(Decision::Deny, reason, pass.effort),
+    }
+}
+
 fn favourable_pass<'a>(
     request: &'a AccessRequest<'a>,
     policies: &Policies<'_>,

@@ -31,7 +31,9 @@ pub(crate) use context::AssumedKeys;
 pub use context::{ConditionKey, ConditionKeys, KeyValues, OpenKeys, RequestContext, TlsVersion};
 pub(crate) use decide::must_allow;
 pub use decide::{decide, may_allow};
-pub(crate) use decide::{decide_denies, decide_denies_under, decide_identity};
+pub(crate) use decide::{
+    decide_denies, decide_denies_under, decide_identity, decide_prospect, decide_prospect_under,
+};
 pub use document::Policy;
 pub(crate) use implied::decide_implied;
 pub use json::PolicyError;

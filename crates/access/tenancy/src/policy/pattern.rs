@@ -260,7 +260,8 @@ impl ArnPattern {
 
     /// Whether an ARN that begins with `prefix` might match. Only `false` is certain.
     pub(super) fn may_match_under(&self, prefix: &str) -> bool {
-        !self.fields.is_empty() || self.rest.may_match_under(prefix)
+        let resource = prefix.splitn(self.fields.len() + 1, ':').nth(self.fields.len());
+        resource.is_none_or(|resource| self.rest.may_match_under(resource))
     }
 
     /// Whether every ARN that begins with `prefix` matches. Only `true` is certain.

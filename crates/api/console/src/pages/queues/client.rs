@@ -35,7 +35,7 @@ impl QueueClient {
     /// The queue that the page's address names.
     pub(super) fn of(visit: &Visit) -> Result<Self, Problem> {
         let name = QueueName::new(visit.query.text("name").trim());
-        Self::new(visit, name.map_err(|_| Problem::not_found("No queue has such a name."))?)
+        Self::new(visit, name.map_err(|_| Problem::not_found("No queue has this name."))?)
     }
 
     pub(super) fn new(visit: &Visit, name: QueueName) -> Result<Self, Problem> {

@@ -13,8 +13,6 @@ use crate::reply::{Outcome, Reply};
 use crate::visit::Visit;
 
 const PAGE_ROWS: usize = 25;
-/// Bounds the questions to the gate about the creation of a queue.
-const PATTERNS_MAX: usize = 20;
 
 pub(super) async fn show(visit: &Visit) -> Outcome {
     if let Some(name) = visit.query.optional("open") {
@@ -41,7 +39,7 @@ pub(super) async fn show(visit: &Visit) -> Outcome {
         "count": count,
         "search": search,
         "may_list": may_list,
-        "may_create": may_create(visit, &named).await?,
+        "may_create": may(visit, "CreateQueue", "*").await?,
         "endpoint": visit.endpoint_url(&visit.config.s3_endpoint),
     });
     Reply::page("queues/list.html", data)
@@ -59,19 +57,6 @@ async fn row(visit: &Visit, name: &str) -> Result<Option<Value>, Problem> {
     Ok(Some(json!({ "name": name, "counts": counts, "redrive": redrive })))
 }
 
-/// Whether the visitor may create a queue of any name, or of one that its policies name. A pattern matches itself.
-async fn may_create(visit: &Visit, named: &BTreeSet<String>) -> Result<bool, Problem> {
-    if may(visit, "CreateQueue", "*").await? {
-        return Ok(true);
-    }
-    for pattern in named.iter().take(PATTERNS_MAX) {
-        if may(visit, "CreateQueue", pattern).await? {
-            return Ok(true);
-        }
-    }
-    Ok(false)
-}
-
 pub(super) async fn create(visit: &Visit) -> Outcome {
     let malformed = |_| Problem::invalid("Use 1 to 80 letters, digits, - and _.").at("name");
     let name = QueueName::new(visit.form.required("name")?).map_err(malformed)?;
@@ -82,7 +67,7 @@ pub(super) async fn create(visit: &Visit) -> Outcome {
     if may(visit, "GetQueueUrl", name).await?
         && Box::pin(client.sqs("GetQueueUrl", &input)).await.is_ok()
     {
-        let message = "A queue of this name exists.";
+        let message = "A queue with this name already exists.";
         return Err(Problem::new(StatusCode::CONFLICT, "QueueNameExists", message).at("name"));
     }
     Box::pin(client.sqs("CreateQueue", &input)).await.map_err(|problem| problem.at("name"))?;

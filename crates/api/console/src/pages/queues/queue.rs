@@ -1,7 +1,5 @@
 //! The page of a queue, its purge and its deletion.
 
-use std::collections::BTreeMap;
-
 use serde_json::{Value, json};
 
 use super::client::{QueueClient, all_names, arn, may, names_in};
@@ -10,14 +8,14 @@ use crate::problem::{Problem, UnlessDenied as _};
 use crate::reply::{Link, Outcome, Reply};
 use crate::visit::Visit;
 
-/// The operations that the page offers if the gate would allow them.
-const OPERATIONS: [&str; 6] = [
-    "SendMessage",
-    "ReceiveMessage",
-    "SetQueueAttributes",
-    "ListDeadLetterSourceQueues",
-    "PurgeQueue",
-    "DeleteQueue",
+/// The actions that the page offers if the gate would allow them.
+const ACTIONS: [&str; 6] = [
+    "sqs:SendMessage",
+    "sqs:ReceiveMessage",
+    "sqs:SetQueueAttributes",
+    "sqs:ListDeadLetterSourceQueues",
+    "sqs:PurgeQueue",
+    "sqs:DeleteQueue",
 ];
 
 pub(super) async fn show(visit: &Visit) -> Outcome {
@@ -29,10 +27,7 @@ pub(super) async fn page(visit: &Visit, received: Option<Vec<Value>>) -> Outcome
     let queue = QueueClient::of(visit)?;
     let name = queue.name.as_str();
     let attributes = queue.attributes().await.unless_denied()?;
-    let mut allowed = BTreeMap::new();
-    for operation in OPERATIONS {
-        allowed.insert(operation, may(visit, operation, name).await?);
-    }
+    let allowed = visit.may_each(&ACTIONS, &arn(visit, name)?).await?;
     let is_allowed = |operation: &str| allowed.get(operation) == Some(&true);
     let mut sources = Vec::new();
     if is_allowed("ListDeadLetterSourceQueues") {

@@ -42,7 +42,7 @@ class Queues(ConsoleCase):
             self.assertEqual(self.console.get("/queues/queue", name=name).status, 404)
         self.assert_shows(self.console.submit("/queues", "CreateQueue", name=".."), ":..")
 
-    def test_a_look_counts_one_receipt_and_hides_nothing(self) -> None:
+    def test_viewing_counts_one_receive_and_hides_nothing(self) -> None:
         SQS.set_queue_attributes(QueueUrl=self.url, Attributes={"ReceiveMessageWaitTimeSeconds": "20"})
         self.assert_shows(self.console.submit(self.path, "ReceiveQueueMessages"), "No message is available")
         for field, fields in (("body", {"body": ""}), ("body", {"body": "\x01"}), ("delay", {"body": "a", "delay": "901"})):
@@ -76,21 +76,22 @@ class Queues(ConsoleCase):
         SQS.create_queue(QueueName=dead)
         self.assert_refused(self.console.submit(self.path, "SetDeadLetterQueue", target=dead, receipts="0"), "receipts")
         page = self.assert_done(self.console.submit(self.path, "SetDeadLetterQueue", target=dead, receipts="1"))
-        self.assertIn(f"After 1 receipt, a message moves to {dead}", page.text_of("ReceiveQueueMessages"))
+        self.assertIn(f"After 1 receive, a message moves to the dead-letter queue {dead}", page.text_of("ReceiveQueueMessages"))
         redrive = {"deadLetterTargetArn": self.attributes()["QueueArn"] + "-dead", "maxReceiveCount": 1}
         self.assertEqual(json.loads(self.attributes()["RedrivePolicy"]), redrive)
         self.send()
         for _ in range(2):
             SQS.receive_message(QueueUrl=self.url, VisibilityTimeout=0)
         target = self.console.submit(page.links[dead], "ReceiveQueueMessages")
-        self.assert_shows(target, f"A dead letter of {self.name}", f"takes the dead letters of {self.name}")
+        self.assert_shows(target, f"Moved here from {self.name}", f"is the dead-letter queue of {self.name}")
         self.assert_done(self.console.submit(self.path, "SetDeadLetterQueue", target=""))
         self.assertNotIn("RedrivePolicy", self.attributes())
 
     def test_a_purge_and_a_deletion_need_the_name(self) -> None:
         self.send()
         for form in ("PurgeQueue", "DeleteQueue"):
-            self.assert_refused(self.console.submit(self.path, form, confirm="jobs"), "confirm")
+            page = self.assert_refused(self.console.submit(self.path, form, confirm="jobs"), "confirm")
+            self.assertEqual(page.text.count("This is not the queue's name."), 1)
         self.assertEqual(self.attributes()["ApproximateNumberOfMessages"], "1")
         self.assert_done(self.console.submit(self.path, "PurgeQueue", confirm=self.name))
         self.assertEqual(self.attributes()["ApproximateNumberOfMessages"], "0")
@@ -101,8 +102,10 @@ class Queues(ConsoleCase):
         arn = self.attributes()["QueueArn"]
         of_team = allow("sqs:PurgeQueue") | {"Condition": {"StringEquals": {"aws:ResourceTag/team": "a"}}}
         sender = Visitor(new_user(unique("sender"), allow("sqs:SendMessage", arn), of_team))
-        listed = self.assert_shows(sender.get("/queues"), self.name, "You may not see its facts")
+        listed = self.assert_shows(sender.get("/queues"), self.name, "You may not see its details")
         self.assertEqual(offered(listed), set())
+        [menu] = sender.get("/account").dom.all("nav", aria_label="Sections")
+        self.assertEqual([entry.text for entry in menu.all("a")], ["Buckets", "Queues", "Access"])
         self.assertEqual(offered(sender.get(self.path)), {"SendQueueMessage"})
         self.assert_done(sender.submit(self.path, "SendQueueMessage", body="job"))
         SQS.tag_queue(QueueUrl=self.url, Tags={"team": "a"})
