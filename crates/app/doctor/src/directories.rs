@@ -159,7 +159,7 @@ fn judge_one(facts: &DirectoryFacts, has_data: bool) -> DoctorFinding {
             "give the directory to the server's user (chown), on a file system that is mounted for writing",
         ),
         (Some(Found::Other(name)), _) => Disks.error(
-            format!("{path} is no drive and is not empty: it holds {name:?}"),
+            format!("{path} is neither an Undercroft drive nor empty: it holds {name:?}"),
             "name an empty directory with --data, for example a new one inside of it",
         ),
         (Some(Found::Empty), _) if has_data => Disks.warning(
@@ -198,7 +198,7 @@ fn shared_disks(all: &[DirectoryFacts], is_dev: bool) -> Vec<DoctorFinding> {
             "keep data that matters with `serve`, on several disks",
         ),
         false => Disks.warning(
-            format!("{} are on one device ({disk}) and are lost together", drives.join(", ")),
+            format!("{} are on one device ({disk}), so they fail together", drives.join(", ")),
             "put each drive on a disk of its own",
         ),
     };

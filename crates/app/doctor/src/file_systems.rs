@@ -76,7 +76,7 @@ fn judge_mount(place: &str, mount: &MountEntry, is_dev: bool) -> DoctorFinding {
             "mount a volume for the data",
         )
     } else if REMOTE.contains(&kind) || kind.starts_with("fuse.") {
-        (format!("is {kind}: its syncs and locks may not hold, and it may hang"), local)
+        (format!("is {kind}: its syncs and locks may be unreliable, and it may hang"), local)
     } else if WITHOUT_PERMISSIONS.contains(&kind) {
         (format!("is {kind}: it has no journal and cannot keep files private"), local)
     } else {
@@ -94,7 +94,7 @@ fn judge_room(place: &str, space: Space, stores: &StoreOptions) -> DoctorFinding
     let free =
         format!("{place} has {} of {} free", ByteSize(space.available), ByteSize(space.total));
     let advice = "use a larger disk or another drive, lower --keep-free, or delete data; deleting frees nothing while \
-        `undercroft meta holds` lists the hold of a backup";
+        `undercroft meta holds` lists a backup hold";
     // The threshold at which the server reports itself degraded.
     let low = (1_u64 << 30).clamp(space.total / 50, space.total / 20);
     match space.available.saturating_sub(reserve) {

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use control::words::counted;
 use futures::future::join_all;
 use host::cluster::{Found, look_at};
 use runtime::disk::{Disk, RealDisk};
@@ -62,15 +63,19 @@ pub(crate) fn judge(
     };
     let fact = match replicas {
         None if rotating.is_empty() => return None,
-        None => format!("{} drive(s) report rotating disks, which slow commits", rotating.len()),
+        None => {
+            let drives = counted(rotating.len(), "drive is", "drives are");
+            format!("{drives} on rotating disks according to the kernel, which slows commits")
+        }
         Some(replicas) => {
             let slow = rotating.iter().copied().filter(has_replica).count();
             if slow == 0 {
                 return None;
             }
-            let fact = format!("{slow} metadata replica(s) are on disks that report rotating");
+            let slow = counted(slow, "metadata replica is", "metadata replicas are");
+            let fact = format!("{slow} on rotating disks according to the kernel");
             if replicas.are_commits_fast && solid.iter().any(has_replica) {
-                return Some(Disks.ok(format!("{fact}, and commits do not wait for them")));
+                return Some(Disks.ok(format!("{fact}, and commits do not wait for those disks")));
             }
             fact
         }
@@ -124,7 +129,7 @@ mod tests {
             (5, Some(slow_on(&[1, 2, 5])), Level::Note, "a majority of the replicas"),
             (6, Some(fast_on(&[1, 5, 6])), Level::Ok, "do not wait"),
             // The operator has marked hard disks as fast.
-            (5, Some(fast_on(&[1, 2, 3])), Level::Note, "3 metadata replica(s)"),
+            (5, Some(fast_on(&[1, 2, 3])), Level::Note, "3 metadata replicas"),
         ] {
             let finding = judge(&drives(1..=last), replicas.as_ref());
             finding.expect("a finding").assert_is(level, words);

@@ -74,14 +74,14 @@ pub(crate) fn judge(
         ),
         _ => Secrets.error(
             fault,
-            "no sealed object or table can be read: put your saved copy there with mode 600, or name it with --keyring",
+            "no encrypted object or table can be read: put your saved copy there with mode 600, or name it with --keyring",
         ),
     });
     let volatile = facts.volatile.as_ref().map(|kind| {
         let path = facts.path.display();
         Secrets.warning(
             format!("the keyring {path} is on {kind}: a reboot or a new container loses it, and all data with it"),
-            "move it to a lasting disk, unless every start gets it from a saved copy (`undercroft key save FILE`)",
+            "move it to a persistent disk, unless every start gets it from a saved copy (`undercroft key save FILE`)",
         )
     });
     let leftovers = facts.leftovers.iter().map(|file| {

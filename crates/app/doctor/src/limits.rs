@@ -49,8 +49,10 @@ pub(crate) fn judge(facts: &LimitFacts, budget_bytes: u64) -> [DoctorFinding; 2]
 
 fn judge_memory(machine: &MachineLimits, budget_bytes: u64) -> DoctorFinding {
     let Some(limit) = machine.memory_bytes() else {
-        return Memory
-            .note("the system states no size of memory", "make sure that the server gets 512 MB");
+        return Memory.note(
+            "the system does not report its memory size",
+            "make sure that the server gets 512 MB",
+        );
     };
     let origin =
         if machine.cgroup_bytes.is_some() { "the cgroup allows" } else { "the machine has" };
@@ -58,7 +60,7 @@ fn judge_memory(machine: &MachineLimits, budget_bytes: u64) -> DoctorFinding {
     if limit < MIN_BYTES {
         Memory.error(
             fact,
-            "with less than 256 MB the kernel may kill the server; 512 MB suit most loads",
+            "with less than 256 MB the kernel may kill the server; 512 MB is enough for most loads",
         )
     } else if limit < budget_bytes {
         Memory.warning(
@@ -66,7 +68,7 @@ fn judge_memory(machine: &MachineLimits, budget_bytes: u64) -> DoctorFinding {
             "lower --memory, or the kernel may kill the server under load",
         )
     } else if limit < USUAL_BYTES {
-        Memory.warning(fact, "give the server 512 MB, which suit most loads")
+        Memory.warning(fact, "give the server 512 MB, which is enough for most loads")
     } else {
         Memory.ok(fact)
     }

@@ -112,7 +112,7 @@ pub(crate) fn judge(facts: &ServerFacts) -> Vec<DoctorFinding> {
         Status::Unhealthy => Server.error(problem, advice),
         Status::Healthy | Status::Degraded => Server.warning(problem, advice),
     };
-    let running = Server.ok(format!("{name} runs and answers; {}", answer.tolerance));
+    let running = Server.ok(format!("{name} runs and answers; the cluster {}", answer.tolerance));
     let warnings =
         answer.warnings.iter().map(|risk| Server.warning(risk, "do so, or accept the risk"));
     std::iter::once(running).chain(answer.problems.iter().map(problem)).chain(warnings).collect()
@@ -129,7 +129,7 @@ mod tests {
         for (status, level) in
             [(Status::Degraded, Level::Warning), (Status::Unhealthy, Level::Error)]
         {
-            let problems = vec!["a drive is away".to_owned()];
+            let problems = vec!["a drive is offline".to_owned()];
             let (warnings, tolerance) = (vec!["one replica".to_owned()], String::new());
             let findings = running(Ok(ServerAnswer {
                 status,
@@ -140,7 +140,7 @@ mod tests {
                 nodes: Vec::new(),
             }));
             findings[0].assert_is(Level::Ok, "process 7");
-            findings[1].assert_is(level, "a drive is away");
+            findings[1].assert_is(level, "a drive is offline");
             findings[2].assert_is(Level::Warning, "one replica");
         }
         running(Err("late".into()))[0].assert_is(Level::Error, "restart it");

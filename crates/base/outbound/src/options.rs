@@ -35,7 +35,7 @@ pub struct OutboundOptions {
 
     /// Obey HTTPS_PROXY, HTTP_PROXY and NO_PROXY.
     ///
-    /// They apply to OIDC, webhooks, replication, Vault, ACME and traces.
+    /// They apply to OIDC, webhooks, functions, replication, the standby site, backups to S3, Vault, ACME and traces.
     // Off by default: releases 0.1 and 0.2 ignore the variables, and an upgrade must not cut a server off from Vault.
     #[arg(
         long = "outbound-use-proxy",

@@ -35,6 +35,7 @@ pub mod topology;
 pub mod trace;
 mod trail;
 pub mod transport;
+pub mod words;
 
 pub use catalog::OPERATIONS;
 pub use handles::{Control, Membership, MetadataStore, NoCluster};

@@ -94,7 +94,7 @@ fn unequal_machines_serve_without_the_largest_one() {
     objects(other, &home, "check-many", "4");
     objects(other, &home, "many", "6");
     for (_, server) in &small {
-        until(server, |health| says(health, "blob(s) waits: drive(s)") && says(health, "offline"));
+        until(server, |health| says(health, " waits: drive") && says(health, "offline"));
         objects(server, &home, "check-many", "6");
     }
 }

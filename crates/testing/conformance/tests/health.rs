@@ -60,11 +60,11 @@ fn forced_removals_count_what_they_give_up_and_health_admits_it() {
         );
     }
     let removed = ask(&home, &format!("drive remove {} --forced", pull(&server, &home, "d")));
-    assert_says(&removed.succeeded().stderr, "No object is lost. 7 object(s) have shards there");
+    assert_says(&removed.succeeded().stderr, "No object is lost. 7 objects have shards there");
     let health = await_status(&server, "degraded");
     let figures = ["drives_may_be_lost_now", "under_replicated", "unreadable_objects"];
     assert_eq!(figures.map(|name| health[name].clone()), [0, 7, 0], "{health:#}");
-    assert_says(&ask(&home, "status").stdout, "rebuilds nothing");
+    assert_says(&ask(&home, "status").stdout, "no shards are being rebuilt");
 
     let remove = format!("drive remove {} --forced", pull(&server, &home, "c"));
     let mut on_terminal = Command::new("python3");
@@ -78,7 +78,7 @@ fn forced_removals_count_what_they_give_up_and_health_admits_it() {
         &String::from_utf8_lossy(&declined.expect("it runs").stderr),
         "nothing was changed",
     );
-    assert_says(&ask(&home, &remove).succeeded().stderr, "This gives up 7 object(s)");
+    assert_says(&ask(&home, &remove).succeeded().stderr, "This permanently loses 7 objects");
     await_health(&server, |health| health["unreadable_objects"] == 7);
     assert_eq!(get(server.admin(), "/health").expect("an answer").status, 503);
     assert_eq!(ask(&home, "status --json").failed_json()["unreadable_objects"], 7);
@@ -87,7 +87,7 @@ fn forced_removals_count_what_they_give_up_and_health_admits_it() {
 
     server.stop();
     let server = start(&launch(&["a", "b"][..]));
-    server.await_log("7 object(s) cannot be read");
+    server.await_log("7 objects cannot be read");
     // Only the backup's hold keeps the lost blobs after this.
     put_seven(&server, &home);
     await_health(&server, |health| figures.map(|name| health[name].clone()) == [1, 0, 0]);
@@ -109,7 +109,7 @@ fn accept_empty_counts_what_it_gives_up_and_the_former_disks_undo_it() {
     rename("c", "c.former");
     let accept = |name: &str| format!("--accept-empty={}", home.path().join(name).display());
     let server = start(&launch.clone().arg(accept("b")).arg(accept("c")));
-    server.await_log("--accept-empty replaces 2 drive(s). This gives up 7 object(s)");
+    server.await_log("--accept-empty replaces 2 drives. This permanently loses 7 objects");
     server.stop();
 
     for name in ["b", "c"] {

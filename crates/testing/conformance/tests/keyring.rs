@@ -132,6 +132,6 @@ fn check_reports_a_lost_keyring_that_seals_only_access_keys() {
     ask(&scratch, "check --data=a --keyring=own.json").succeeded();
     fs::remove_file(scratch.path().join("own.json")).expect("removed");
     let checked = ask(&scratch, "check --data=a");
-    assert_says(&checked, "no keyring opens the secrets of 1 access key(s)");
+    assert_says(&checked, "no keyring opens the secrets of 1 access key,");
     assert_eq!(checked.status.code(), Some(2));
 }

@@ -80,7 +80,7 @@ fn serve_on_one_drive_and_on_three() {
             server.await_log("metadata has one replica");
             server.await_log("no redundancy");
         } else {
-            server.await_log("3 replicas on drives; any 1 may be lost");
+            server.await_log("3 replicas on drives; tolerates the failure of 1 drive");
             server.await_log("are on one file system: if its disk is lost, they are lost together");
             assert!(!server.log().contains("no redundancy"), "{}", server.log());
         }
@@ -258,7 +258,7 @@ fn the_admin_face_tells_figures_and_nothing_else() {
         (&health["drives_may_be_lost_now"], &health["metadata"]["warning"]),
         (&2.into(), &Value::Null)
     );
-    server.await_log("5 replicas on drives; any 2 may be lost");
+    server.await_log("5 replicas on drives; tolerates the failure of 2 drives");
     let metrics = await_page(&server, "/metrics", |text| {
         metric(text, "undercroft_metadata_available", &[]) > Some(0.0)
             && metric(text, "undercroft_metadata_replica_up", &[]) == Some(5.0)

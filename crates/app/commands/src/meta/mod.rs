@@ -37,7 +37,9 @@ pub enum MetaCommand {
     Status(PlainArgs),
     /// Write a verified backup of the metadata.
     ///
-    /// The backup is consistent even while the server runs. See docs/operate/backup-restore.md.
+    /// The backup is consistent even while the server runs. It includes all tables, but neither the contents of objects
+    /// over 1 KiB nor the keyring. It places a backup hold: deleted objects keep their space until that hold ends. See
+    /// docs/operate/backups.md.
     Backup(BackupArgs),
     /// Restore metadata from a backup or one replica.
     ///
@@ -52,9 +54,10 @@ pub enum MetaCommand {
     /// Lists the data that no record refers to. If you confirm, garbage collection deletes it. Exits with 1 if you
     /// decline.
     Reconcile(ReconcileArgs),
-    /// List or remove holds on garbage collection.
+    /// List or remove the holds that keep data for backups.
     ///
-    /// Each backup has a hold, which keeps the shards of its objects on the drives.
+    /// A backup hold keeps the shards of a backup's objects on the drives, even after clients delete those objects. The
+    /// default backups have no hold. A backup without a hold cannot restore deleted objects.
     Holds(HoldsArgs),
     /// Move metadata to or from PostgreSQL, MongoDB or etcd.
     ///

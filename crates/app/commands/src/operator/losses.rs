@@ -38,7 +38,10 @@ impl CallArgs {
         };
         output::progress(&text);
         let must_ask = !is_harmless && std::io::stdin().is_terminal();
-        ensure!(!must_ask || confirmed("Give up its data?")?, "nothing was changed");
+        ensure!(
+            !must_ask || confirmed("Go on without the data that is stored there?")?,
+            "nothing was changed"
+        );
         self.run(request)
     }
 }

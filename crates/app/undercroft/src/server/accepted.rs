@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use control::words::counted;
 use control::{Control, topology::losses};
 use host::cluster::Cluster;
 use host::places::Mode;
@@ -31,7 +32,8 @@ pub(super) async fn count_loss(
                 format!("Counting the objects failed: {error}. Run `undercroft meta verify`.")
             }
         };
-        tracing::warn!("--accept-empty replaces {} drive(s). {outcome}", drives.len());
+        let replaced = counted(drives.len(), "drive", "drives");
+        tracing::warn!("--accept-empty replaces {replaced}. {outcome}");
     });
     if runtime::timeout(&*clock, PATIENCE, counting.join_next()).await.is_none() {
         tracing::warn!(

@@ -15,6 +15,7 @@ use types::{Severity, hex};
 
 use super::KeyringFile;
 use super::document::{Document, Problem, severity};
+use crate::words::counted;
 
 const QUEUE_REMEDY: &str = "Receive the messages that can be read, then delete the queue and create it again. Or restore the metadata from a backup.";
 
@@ -80,7 +81,8 @@ async fn unopened_secrets(
     }
     if count > 0 {
         messages.push(format!(
-            "no keyring opens the secrets of {count} access key(s): their signed requests fail"
+            "no keyring opens the secrets of {}, so requests with such a key fail",
+            counted(count, "access key", "access keys")
         ));
     }
     let authority = reader.get(&control::AUTHORITY.key(&[])?).await?;

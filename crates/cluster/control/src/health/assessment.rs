@@ -87,8 +87,8 @@ pub fn assess(report: &Report) -> Assessment {
     }
 }
 
-const NO_MAJORITY: &str = "the metadata needs most of its replicas: bring back their machines and drives. If they are \
-     lost for good, see docs/operate/backup-restore.md";
+const NO_MAJORITY: &str = "the metadata needs a quorum, a majority of its replicas: bring their machines and drives back \
+     online. If they are permanently lost, see docs/operate/backup-restore.md";
 
 /// While this one rests, nothing that was lost is made again.
 const REPAIR: &str = "repair";
@@ -110,8 +110,8 @@ fn workers(workers: &WorkerReports, metadata: &MetadataReport) -> (Vec<String>, 
         }
     }
     notes.extend(failing.into_iter().map(|(reason, names)| match names[..] {
-        [name] => format!("worker {name} fails and is tried again: {reason}"),
-        _ => format!("workers {} fail and are tried again: {reason}", names.join(", ")),
+        [name] => format!("worker {name} failed and will retry: {reason}"),
+        _ => format!("workers {} failed and will retry: {reason}", names.join(", ")),
     }));
     (problems, notes)
 }
@@ -150,7 +150,7 @@ fn drive_problems<'a>(drives: impl Iterator<Item = &'a DriveReport>) -> Vec<Stri
                 DriveState::Up => "is up",
                 DriveState::Suspect => "failed a write and takes no new data",
                 DriveState::Full => "is full and takes no new data",
-                DriveState::Away => "is away",
+                DriveState::Away => "is offline",
             };
             let why = drive.trouble.iter().fold(String::new(), |_, why| format!(": {why}"));
             Some(format!("drive {} ({}) {what}{why}", drive.id, drive.path))
@@ -172,7 +172,7 @@ fn metadata_warning(report: &Report) -> Option<String> {
     })
 }
 
-/// Replicas that do not answer, are being filled, or are not there.
+/// Replicas that do not answer, are catching up, or are missing.
 fn metadata_problems(report: &Report) -> Vec<String> {
     let metadata = &report.metadata;
     // A dead replica still counts as up for some seconds.
@@ -181,10 +181,12 @@ fn metadata_problems(report: &Report) -> Vec<String> {
     let mut problems: Vec<String> = members()
         .filter_map(|member| {
             let what = match (member.is_up, member.is_voter, &member.trouble) {
-                (true, true, None) if is_removed(&member.drive) => "leaves with its drive",
+                (true, true, None) if is_removed(&member.drive) => {
+                    "is being removed, because its drive has left the cluster"
+                }
                 (true, true, None) => return None,
                 (false, ..) => "does not answer",
-                (true, false, _) => "is being filled",
+                (true, false, _) => "is catching up, and does not vote yet",
                 (true, true, Some(_)) => "needs attention",
             };
             let why = member.trouble.iter().fold(String::new(), |_, why| format!(": {why}"));
@@ -311,7 +313,7 @@ mod tests {
         let mut torn = tired.clone();
         (torn.redundancy.unrecoverable, torn.redundancy.unreadable_objects) = (1, 1);
         assert_eq!(assess(&torn).status, Status::Unhealthy);
-        assert!(assess(&torn).problems.iter().any(|p| p.starts_with("1 blob(s) have too few")));
+        assert!(assess(&torn).problems.iter().any(|p| p.starts_with("1 blob has too few")));
         tired.metadata.available = false;
         assert_eq!(assess(&tired).status, Status::Unhealthy);
         tired.metadata.replicas = 3;
@@ -410,11 +412,11 @@ mod tests {
         let healing = of(&[leader, up, up, up, new], 2);
         assert_eq!((healing.status, healing.may_be_lost.drives), (Status::Degraded, 1));
         let told = [
-            "the metadata replica on drive 0000000000000005 is being filled",
+            "the metadata replica on drive 0000000000000005 is catching up, and does not vote yet",
             "metadata has 4 of 5 replicas",
         ];
         assert_eq!(healing.problems, told);
-        let removed = "the metadata replica on drive 0000000000000006 leaves with its drive";
+        let removed = "the metadata replica on drive 0000000000000006 is being removed, because its drive has left the cluster";
         assert_eq!(of(&[leader, up, up, up, up, up], 2).problems, [removed]);
         let mut single = report(&[DriveState::Up; 2], 1);
         assert_eq!(assess(&single).may_be_lost.drives, 1, "on a disk of its own");
@@ -455,7 +457,7 @@ mod tests {
         assert_eq!(assessment.status, Status::Healthy);
         let notes = [
             "worker scrub is paused: POST /workers/scrub/resume",
-            "worker sweep fails and is tried again: no drive",
+            "worker sweep failed and will retry: no drive",
         ];
         assert_eq!(assessment.notes, notes);
         report.workers.insert("repair", worker(Activity::Paused, None));
@@ -490,8 +492,8 @@ mod tests {
             report.workers.insert(name, worker(Activity::Failed(Duration::ZERO), Some(error)));
         }
         let notes = [
-            "worker scrub fails and is tried again: no drive",
-            "workers jobs, sweep fail and are tried again: the metadata cannot be read",
+            "worker scrub failed and will retry: no drive",
+            "workers jobs, sweep failed and will retry: the metadata cannot be read",
         ];
         assert_eq!(assess(&report).notes, notes);
     }

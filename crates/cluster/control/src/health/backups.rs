@@ -32,8 +32,8 @@ impl BackupHealth {
         let amount =
             self.held_bytes.map(|bytes| format!(" ({} now)", ByteSize(bytes))).unwrap_or_default();
         Some(format!(
-            "deleting objects frees no space while the holds of backups keep them{amount}: `undercroft meta holds` \
-             lists the holds, and `undercroft meta holds --remove {oldest}` ends the oldest, whose backup then cannot \
+            "deleting objects frees no space while backup holds keep their shards{amount}: `undercroft meta holds` \
+             lists the holds, and `undercroft meta holds --remove {oldest}` releases the oldest, whose backup then cannot \
              restore deleted objects"
         ))
     }

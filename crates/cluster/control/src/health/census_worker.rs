@@ -138,7 +138,7 @@ impl Worker for CensusWorker {
     }
 
     fn about(&self) -> &'static str {
-        "Counts where the shards lie, so that health knows which drives, machines and zones may be lost."
+        "Counts where the shards lie, so that health can state the fault tolerance."
     }
 
     fn is_local(&self) -> bool {

@@ -50,7 +50,7 @@ impl KeyringReport {
                  put a copy at {path} with mode 600, or start a machine that has it"
             )),
             (false, true, true) => Some(format!(
-                "the keyring {path} lies on a drive or cannot be read, and has no copies: if it is lost, so is every object"
+                "the keyring {path} has no copies, because it lies inside a drive or cannot be read: if it is lost, so is every object"
             )),
             (false, true, false) => Some(
                 "the keyring is on too few drives: if this persists, the logs of the machines say why".to_owned(),

@@ -70,7 +70,7 @@ fn sentence(fill: &QueueFill) -> String {
     let bytes = format!("{} of at most {}", ByteSize(*used), ByteSize(*max));
     match limit {
         QueueLimit::Bytes(name) => format!(
-            "queue {name} of tenant {tenant} holds {bytes}, and a full queue refuses senders and holds up events: \
+            "queue {name} of tenant {tenant} holds {bytes}, and a full queue refuses senders and delays events: \
              start its readers, purge it, or raise --queue-limit"
         ),
         QueueLimit::Messages(name) => format!(
@@ -78,11 +78,11 @@ fn sentence(fill: &QueueFill) -> String {
              senders: start its readers, or purge it"
         ),
         QueueLimit::Events(name) => format!(
-            "queue {name} of tenant {tenant} holds {used} messages, and from {max} on it holds up the events of its \
+            "queue {name} of tenant {tenant} holds {used} messages, and from {max} on it delays the events of its \
              buckets: start its readers, or purge it"
         ),
         QueueLimit::TenantBytes => format!(
-            "the queues of tenant {tenant} hold {bytes} together, and at that limit all refuse senders and hold up \
+            "the queues of tenant {tenant} hold {bytes} together, and at that limit all refuse senders and delay \
              events: start their readers, purge some, or raise --queue-limit if the metadata has room"
         ),
     }

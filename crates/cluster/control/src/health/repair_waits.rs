@@ -12,6 +12,7 @@ use objects::{Engine, RepairWaits};
 use placement::{Drive, DriveRole};
 
 use crate::health::{Findings, HealthCheck};
+use crate::words::counted;
 
 /// Shorter than a report waits, so that a silent peer does not make the findings late. Longer than a round trip of
 /// 500 ms.
@@ -44,8 +45,9 @@ impl RepairCheck {
         let holds = self.engine.holds().await.ok()?;
         holds.iter().any(|(_, hold)| hold.created_at_ms <= counted_at).then(|| {
             format!(
-                "{blobs} blob(s) that only older backups need were cut for other drives, and survive fewer failures \
-                 than current objects: make a new backup with `undercroft meta backup`"
+                "the data that only older backups need ({}) was encoded for an earlier set of drives, and survives \
+                 fewer failures than current objects: make a new backup with `undercroft meta backup`",
+                counted(blobs, "blob", "blobs")
             )
         })
     }
@@ -62,18 +64,21 @@ impl HealthCheck for RepairCheck {
             let why = obstacles(&engine.drive_statuses().await);
             let kinds = [(repairs, "repair"), (moves, "move or re-encoding")];
             for (count, what) in kinds.into_iter().filter(|(count, _)| *count > 0) {
-                found.problems.push(format!("the {what} of {count} blob(s) waits: {why}"));
+                let blobs = counted(count, "blob", "blobs");
+                found.problems.push(format!("the {what} of {blobs} waits: {why}"));
             }
         }
         if postponed > 0 {
             found.problems.push(format!(
-                "the repair of {postponed} blob(s) waits: they have more shards than there are drives. Add a drive \
-                 to keep their parity; otherwise they are re-encoded after --repair-after"
+                "the repair of {} waits: the geometry has more shards than there are drives. Add a drive to keep the \
+                 parity; otherwise the data is re-encoded after --repair-after",
+                counted(postponed, "blob", "blobs")
             ));
         }
         if exposed > 0 && moves == 0 {
             found.notes.push(format!(
-                "up to {exposed} blob(s) are being moved or re-encoded to survive the loss of a machine or zone"
+                "up to {} being moved or re-encoded to survive the loss of a machine or zone",
+                counted(exposed, "blob is", "blobs are")
             ));
         }
         found.notes.extend(self.backup_note(waits).await);
@@ -84,10 +89,10 @@ impl HealthCheck for RepairCheck {
 
 /// The drives that take no shards, and the remedy for each kind.
 fn obstacles(drives: &[(Drive, DriveStatus)]) -> String {
-    const OFFLINE: &str = "offline or failing. Bring them back, replace them (`undercroft drive replace ID`), add a \
-                           drive, or give them up (`undercroft drive remove ID --forced`)";
-    const FULL: &str = "short of space. Add a drive to their machines, or free space";
-    const DISABLED: &str = "disabled. Enable them (`undercroft drive enable ID`)";
+    const OFFLINE: &str = "offline or failing. Bring each back online, replace it (`undercroft drive replace ID`), \
+                           add a drive, or remove it without its data (`undercroft drive remove ID --forced`)";
+    const FULL: &str = "short of space. Add a drive to each such machine, or free space";
+    const DISABLED: &str = "disabled. Enable each (`undercroft drive enable ID`)";
     let obstacle = |drive: &Drive, status: &DriveStatus| match (drive.state, status.state) {
         (DriveRole::Metadata | DriveRole::Out, _) => None,
         (DriveRole::Disabled, _) => Some(DISABLED),
@@ -99,7 +104,11 @@ fn obstacles(drives: &[(Drive, DriveStatus)]) -> String {
         let found = drives.iter().filter(|(drive, status)| obstacle(drive, status) == Some(kind));
         let ids: Vec<String> = found.map(|(drive, _)| drive.id.to_string()).collect();
         let more = if ids.len() > NAMED_MAX { " and others" } else { "" };
-        Some(format!("drive(s) {}{more} are {kind}", ids.chunks(NAMED_MAX).next()?.join(", ")))
+        let named = ids.chunks(NAMED_MAX).next()?.join(", ");
+        Some(match ids.len() {
+            1 => format!("drive {named} is {kind}"),
+            _ => format!("drives {named}{more} are {kind}"),
+        })
     };
     let sentences: Vec<_> = [OFFLINE, FULL, DISABLED].into_iter().filter_map(sentence).collect();
     if !sentences.is_empty() {
@@ -107,7 +116,7 @@ fn obstacles(drives: &[(Drive, DriveStatus)]) -> String {
     }
     // Blobs are counted when a round ends, so the count from before a replacement stays during the refill.
     if drives.iter().any(|(_, status)| status.refill.is_some()) {
-        return "they get their turn while the replaced drive is refilled. If this outlasts the refill, see the log"
+        return "the refill of the replaced drive includes this work. If the wait outlasts the refill, see the log"
             .to_owned();
     }
     "the last attempt failed, or found too few drives with enough space. It is repeated; if this lasts, see the log \
@@ -144,7 +153,7 @@ mod tests {
         let refilling = DriveStatus { refill: Some(RefillId::new(1)), ..up };
         let why = |all: [DriveStatus; 2]| obstacles(&all.map(|status| (drive.clone(), status)));
         assert!(why([up, up]).starts_with("the last attempt failed"));
-        assert!(why([up, refilling]).starts_with("they get their turn"));
+        assert!(why([up, refilling]).starts_with("the refill of"));
         assert!(why([DriveStatus::AWAY, refilling]).contains("offline"));
     }
 }

@@ -16,10 +16,11 @@ impl HealthCheck for ScrubCheck {
         let overdue = scrubs.iter().filter(|scrub| scrub.is_overdue);
         let overdue: Vec<String> = overdue.map(|scrub| scrub.drive.to_string()).collect();
         let more = if overdue.len() > NAMED_MAX { " and others" } else { "" };
+        let drives = if overdue.len() == 1 { "drive" } else { "drives" };
         let note = overdue.chunks(NAMED_MAX).next().map(|named| {
             format!(
-                "the scrub of drive(s) {}{more} is overdue, so damage may go unnoticed: check the worker `scrub` on \
-                 their machines, or raise --scrub-pass",
+                "the scrub of {drives} {}{more} is overdue, so damage may go unnoticed: check the worker `scrub` on \
+                 each such machine, or raise --scrub-pass",
                 named.join(", ")
             )
         });

@@ -46,8 +46,8 @@ impl HealthCheck for TableBackupCheck {
         for LoggedTable { table, failure, .. } in self.0.logged_tables().await.ok()? {
             problems.extend(failure.map(|cause| {
                 format!(
-                    "the recovery log of table {} of tenant {} cannot be moved to the drives, and its restorable window \
-                     begins again if that lasts: {cause}",
+                    "the recovery log of table {} of tenant {} cannot be written to the drives. If this lasts, \
+                     the table loses its earlier restore points: {cause}",
                     table.name, table.owner
                 )
             }));
@@ -56,7 +56,7 @@ impl HealthCheck for TableBackupCheck {
             let (noun, table) = (transfer.noun(), &transfer.table);
             notes.extend(transfer.failure.as_ref().map(|failure| {
                 format!(
-                    "the {noun} of table {} of tenant {} is tried again: {}",
+                    "the {noun} of table {} of tenant {} failed and will retry: {}",
                     table.name, table.owner, failure.message
                 )
             }));

@@ -97,7 +97,7 @@ impl Report {
             (!self.metadata.available, "the metadata store does not answer"),
             (
                 self.voters().is_some_and(|voters| fails(&voters, &going)),
-                "the metadata would lose the majority of its replicas",
+                "the metadata would lose its quorum, the majority of its replicas",
             ),
             (
                 writable.is_some_and(|drives| fails(&drives, &going)),

@@ -24,6 +24,7 @@ use types::{BlobId, DriveId, NodeId};
 use super::error::MetadataError;
 use crate::handles::Control;
 use crate::health::{Findings, HealthCheck};
+use crate::words::counted;
 
 /// The workers that trust the places in the records.
 const RESTING: [&str; 6] = ["repair-filer", "sweep", "scrub", "repair", "rebalance", "collect"];
@@ -237,8 +238,9 @@ impl SearchState {
                  bring them back, or replace or remove what is lost"
             )),
             (drives, _) => Some(format!(
-                "the metadata was restored, and {drives} drive(s) are still being searched for shards that moved after \
-                 the backup: counts of lost objects are not final"
+                "the metadata was restored, and {} still being searched for shards that moved after the backup: \
+                 counts of lost objects are not final",
+                counted(drives, "drive is", "drives are")
             )),
         }
     }

@@ -23,6 +23,7 @@ use crate::handles::Control;
 use crate::operation::{Operation, Progress};
 use crate::place::StorePlace;
 use crate::transport::client;
+use crate::words::counted;
 
 /// Stops the collection of orphans until they are released.
 #[derive(Debug, Serialize, Deserialize)]
@@ -301,8 +302,8 @@ fn describe(Audit { revision, strays, away, .. }: &Audit) -> String {
     text += "Once you agree, no restore can bring back the objects that were written after the backup.\n";
     if !away.is_empty() {
         text += &format!(
-            "{} drive(s) did not answer; reconcile again when they are back.\n",
-            away.len()
+            "{} did not answer; reconcile again when all drives are online.\n",
+            counted(away.len(), "drive", "drives")
         );
     }
     text

@@ -347,8 +347,8 @@ fn cluster_warning(origin: &RestoreOrigin) -> Option<String> {
     let peers = origin.peers().join(", ");
     (!peers.is_empty()).then(|| {
         format!(
-            "This sets the whole cluster back. The other machines give up their metadata if they reach this one: \
-             {peers}. Do not restore on them. All machines need release 0.3 or later until the cluster serves again: \
+            "This rolls the whole cluster back. When the other machines connect to this one, they replace their \
+             metadata with the restored copy: {peers}. Do not restore on them. All machines need release 0.3 or later until the cluster serves again: \
              an older one refuses to start here, and the --force-from that it suggests would split the cluster."
         )
     })

@@ -52,8 +52,8 @@ pub enum LayoutChangeError {
     },
     /// This many objects have reduced redundancy and depend on the drive.
     #[error(
-        "{0} objects would be lost that can still be saved, because they wait for repair or for another drive. Nothing \
-         was changed: drain this one, or wait until `undercroft status` says that it may be lost"
+        "objects would be lost that can still be saved ({0}), because they wait for repair or for another drive. \
+         Nothing was changed: drain this one, or wait until `undercroft status` says that the cluster tolerates its failure"
     )]
     Needed(u64),
     /// The drive's contents could not be counted.

@@ -16,6 +16,7 @@ use crate::operation::{Operation, Progress};
 use crate::topology::drives::{self, DrivesError};
 use crate::topology::layout::LayoutChangeError;
 use crate::topology::nodes::{NodesError, drives_of};
+use crate::words::counted;
 
 /// How long an answer waits for a running census.
 const CENSUS_WAIT: Duration = Duration::from_secs(5);
@@ -74,13 +75,13 @@ impl DataLoss {
         let mut text = match (affected, lost) {
             (0, _) => "No object has a shard there.".to_owned(),
             (_, 0) => format!(
-                "No object is lost. {affected} object(s) have shards there, and tolerate fewer failures until repair \
-                 rebuilds those shards."
+                "No object is lost. {} shards there, and so less redundancy until repair rebuilds those shards.",
+                counted(affected, "object has", "objects have")
             ),
             _ => format!(
-                "This gives up {lost} object(s): the other drives have too few of their shards. {} other object(s) \
-                 need repair.",
-                affected.saturating_sub(lost)
+                "This permanently loses {}, because too few shards remain on the other drives. {} repair.",
+                counted(lost, "object", "objects"),
+                counted(affected.saturating_sub(lost), "other object needs", "other objects need")
             ),
         };
         let waiting = self.unreadable_objects.saturating_sub(lost);

@@ -16,7 +16,7 @@ pub(crate) enum Refusal {
     /// Too few replicas of the metadata answer.
     #[error(
         "the metadata does not answer: {}. Nothing was changed. As long as the missing drives may come back, mount them \
-         and start again; `undercroft meta restore --force-from REPLICA` says first what may be lost. Replicas that \
+         and start again; `undercroft meta restore --force-from REPLICA` first shows which changes you could lose. Replicas that \
          were found: {found}", why.trim_end_matches('.')
     )]
     NoMajority {

@@ -196,7 +196,7 @@ impl WatchedFile {
         // Writing would fill the mount point of a drive that has gone.
         let is_gone = |drive: &OpenDrive| !drive.mount.upgrade().is_some_and(|it| it.is_in_place());
         let is_mounted = || !self.drive.as_ref().is_some_and(is_gone);
-        anyhow::ensure!(is_mounted(), "its drive is away");
+        anyhow::ensure!(is_mounted(), "its drive is offline");
         if !self.is_copy {
             let folder = std::path::absolute(&self.path)?.with_file_name("");
             anyhow::ensure!(disk.exists(&folder)?, "its directory is missing");

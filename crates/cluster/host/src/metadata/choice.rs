@@ -133,16 +133,18 @@ pub fn wanted(drives: usize, asked: Option<usize>) -> Result<usize, Unclear> {
     match asked {
         Some(asked) if asked % 2 == 0 => {
             let why = format!(
-                "with an even number a majority bears no more losses than with one less; give 1, 3 or {REPLICAS_MAX}"
+                "an even number of replicas tolerates no more failures than the odd number below it; use 1, 3 or {REPLICAS_MAX}"
             );
             refuse(asked, why)
         }
         Some(asked) if asked > REPLICAS_MAX => {
-            refuse(asked, format!("more than {REPLICAS_MAX} cost more than they bring"))
+            refuse(asked, format!("more than {REPLICAS_MAX} replicas are not supported"))
         }
         Some(asked) if asked > most => refuse(
             asked,
-            format!("each is on a drive of its own, and there are {drives} drives: at most {most}"),
+            format!(
+                "each replica needs a drive of its own, so the number of drives ({drives}) allows at most {most}"
+            ),
         ),
         Some(asked) => Ok(asked),
         None => Ok(recommended(drives)),

@@ -17,6 +17,7 @@ use crate::metadata::{ShardSearch, outbound};
 use crate::operation::{Operation, Progress};
 use crate::place::StorePlace;
 use crate::transport::client;
+use crate::words::counted;
 
 const POLL: Duration = Duration::from_millis(500);
 /// The time between two reports of a link's progress.
@@ -245,7 +246,8 @@ async fn fetch_from_targets(
             let why = link.recovery_error().unwrap_or("it makes no progress");
             recovered.obstacles.push(format!("{} is not finished: {why}", title(link)));
         } else if unfetched > 0 {
-            let what = format!("{unfetched} version(s) from after the backup could not be fetched");
+            let versions = counted(unfetched, "version", "versions");
+            let what = format!("{versions} from after the backup could not be fetched");
             recovered.obstacles.push(format!("{}: {what}", title(link)));
         }
     }

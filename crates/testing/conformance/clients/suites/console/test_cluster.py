@@ -118,7 +118,7 @@ class Cluster(ConsoleCase):
         )
         self.assert_shows(
             self.console.get(f"{path}/replace"),
-            "No object is lost. 1 object(s) have shards there",
+            "No object is lost. 1 object has shards there",
         )
         self.assertEqual(
             self.assert_done(

@@ -138,7 +138,7 @@ def recover(page: Page, cluster: Cluster) -> None:
         shell = new_terminal(cluster, "new-1", places)
         at_second_site = second_site.contents()
         drill = shell.enter(page.commands("Rehearse", 0))
-        assert "2 version(s) and delete marker(s) from after the backup" in drill, drill
+        assert "2 versions and delete markers from after the backup" in drill, drill
         assert second_site.contents() == at_second_site
     finally:
         for machine in former:

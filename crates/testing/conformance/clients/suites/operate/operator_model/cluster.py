@@ -204,6 +204,6 @@ class Cluster:
             machine.attempt("key", "save", self.new_file("keyring"))
         if "clock confirm" in advice:
             machine.attempt("clock", "confirm")
-        wants_drive = "Add a drive to keep their parity" in advice or "of its own: add a drive" in advice
+        wants_drive = "Add a drive to keep the" in advice or "of its own: add a drive" in advice
         if wants_drive and len(self.drives()) < self._most_drives:
             self.add_drive(min(self.running(), key=lambda candidate: len(candidate.drives)))
