@@ -128,7 +128,7 @@ pub struct MadeKey {
 /// records, which [`crate::access_keys::AccessKeys`] keeps up to date. A clone is another handle of the same.
 #[derive(Clone, Debug, Default)]
 pub struct Credentials {
-    /// With the accounts that the configuration names: see [`Self::present_account`].
+    /// The keys of the configuration. None of them has an effect once there is an `adopted_root`.
     given: Arc<HashMap<AccessKeyId, AccessKey>>,
     adopted_root: Arc<RwLock<Option<AdoptedRoot>>>,
     /// With the revision that says so; without a key where it cannot be used.
@@ -224,8 +224,17 @@ impl Credentials {
     }
 
     pub(crate) fn configured(&self, id: &AccessKeyId) -> Option<AccessKey> {
-        let key = self.given.get(id)?;
-        Some(AccessKey { account: self.present_account(key.account), ..key.clone() })
+        self.given.get(id).filter(|_| self.adopted_root.read().is_none()).cloned()
+    }
+
+    /// The ids of the configuration's keys that open nothing, because this cluster was added as a standby and has no
+    /// record of the same key.
+    pub fn ignored_keys(&self) -> BTreeSet<AccessKeyId> {
+        let is_ignored = |given: &&AccessKey| {
+            let found = self.find(given.id.as_str());
+            found.is_none_or(|found| found.secret.expose() != given.secret.expose())
+        };
+        self.given.values().filter(is_ignored).map(|key| key.id.clone()).collect()
     }
 
     pub(crate) fn configured_keys(&self) -> impl Iterator<Item = AccessKey> + '_ {
@@ -243,9 +252,9 @@ impl Credentials {
         *self.adopted_root.write() = Some(root);
     }
 
-    /// Whether the configuration has a key of this id.
+    /// Whether the configuration has a key of this id that is in effect.
     pub fn is_configured(&self, id: &str) -> bool {
-        AccessKeyId::new(id).is_ok_and(|id| self.given.contains_key(&id))
+        AccessKeyId::new(id).is_ok_and(|id| self.configured(&id).is_some())
     }
 
     /// The key that this token belongs to: its id, a dot, and what only its owner knows.
@@ -265,10 +274,13 @@ impl Credentials {
         self.lacks_keyring.store(true, Ordering::Release);
     }
 
-    /// The accounts that have a key in the configuration.
+    /// The accounts that must exist: those with a key in the configuration, or else the adopted root account.
     pub fn accounts(&self) -> impl Iterator<Item = AccountId> + '_ {
-        let accounts: BTreeSet<_> =
-            self.given.values().map(|key| self.present_account(key.account)).collect();
+        let adopted = *self.adopted_root.read();
+        let accounts = match adopted {
+            Some(root) => BTreeSet::from([root.account]),
+            None => self.given.values().map(|key| key.account).collect(),
+        };
         accounts.into_iter()
     }
 

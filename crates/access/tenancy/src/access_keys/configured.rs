@@ -5,10 +5,11 @@
 
 use kv::control::{self, FORMAT_VERSION};
 use kv::{Key, KvError};
-use types::{ClusterId, hex};
+use types::{AccessKeyId, ClusterId, hex};
 
 use super::{AccessKeys, KeyLimits, Record, id_of, record_key};
 use crate::account::Account;
+use crate::site;
 
 const LABEL: &str = "configured at the other site";
 /// A configured key has no bearer token, and no token has this hash.
@@ -23,7 +24,34 @@ pub enum ConfiguredTwin {
     Different,
 }
 
+/// The configuration that keeps a key valid, whatever happens to its record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum KeyConfiguration {
+    /// That of this process.
+    Own,
+    /// That of the pair's other site, which has this address.
+    OtherSite(String),
+}
+
 impl AccessKeys {
+    /// The configuration that has the key `id`, if one is known to.
+    ///
+    /// # Errors
+    /// Those of the store.
+    #[runtime::boxed]
+    pub async fn configuration_of(
+        &self,
+        id: &AccessKeyId,
+    ) -> Result<Option<KeyConfiguration>, KvError> {
+        if self.credentials.is_configured(id.as_str()) {
+            return Ok(Some(KeyConfiguration::Own));
+        }
+        let found = self.kv.get(&record_key(id)?).await?;
+        let Some(home) = found.and_then(|it| configured_at(&it.value)) else { return Ok(None) };
+        let site = site::read(&*self.kv).await?.filter(|(site, _)| site.other_cluster == home);
+        Ok(site.map(|(site, _)| KeyConfiguration::OtherSite(site.other_url)))
+    }
+
     /// The keys that this process's configuration gives `tenant`, as records in transit from the cluster `home`.
     ///
     /// # Errors

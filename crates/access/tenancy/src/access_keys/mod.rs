@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use types::{AccessKeyId, AccountId, ClusterId, ErrorKind, Revision, UnixMillis, hex, limits};
 
 pub use self::chosen::{KeyLimits, KeySettings, SECRET_MIN_CHARS};
-pub use self::configured::{ConfiguredTwin, configured_at};
+pub use self::configured::{ConfiguredTwin, KeyConfiguration, configured_at};
 use crate::credentials::{MadeKey, random_secret};
 use crate::identity::{self, IdentityRevision, SourceKey, User};
 use crate::policy::EntityId;

@@ -1,7 +1,11 @@
 //! `/access-keys-root`, JSON, format 4: a standby has taken over its primary's root account.
 //!
 //! Each cluster draws a root account when it is made, and its machines' files of keys name that number. Those files and
-//! `/cluster` never change. Instead, [`Credentials`](crate::Credentials) applies this record to the configured keys.
+//! `/cluster` never change, so this record names the present root account.
+//!
+//! It also ends all keys of this cluster's configuration ([`Credentials`](crate::Credentials)). They were chosen for an
+//! empty cluster, and the primary's tenants have never granted them anything. A promotion or the end of the pair does not
+//! change that, because the tenants' data stays.
 
 use kv::control::{self, ADOPTED_ROOT, FORMAT_VERSION};
 use kv::{Batch, Key, Kv, KvError};

@@ -253,9 +253,13 @@ impl KeyCommand {
                 }
                 Ok(())
             }
-            Self::Disable { id, call } => call.run(keys::DisableKey { id }),
+            Self::Disable { id, call } => {
+                call.run_for_reply(keys::DisableKey { id }).map(print_warnings)
+            }
             Self::Enable { id, call } => call.run(keys::EnableKey { id }),
-            Self::Delete { id, call } => call.run(keys::RemoveKey { id }),
+            Self::Delete { id, call } => {
+                call.run_for_reply(keys::RemoveKey { id }).map(print_warnings)
+            }
             Self::Rotate { scope: ScopeArgs { tenant, all_tenants, keyring }, call } => {
                 call.run(rotations::Rotate { tenant, all_tenants, keyring })?;
                 if keyring {
@@ -271,5 +275,11 @@ impl KeyCommand {
             }
             Self::Save(args) => args.run(),
         }
+    }
+}
+
+fn print_warnings(keys: Vec<keys::KeyInfo>) {
+    for warning in keys.into_iter().filter_map(|key| key.warning) {
+        eprintln!("Warning: {warning}.");
     }
 }

@@ -5,7 +5,7 @@ use kv::KvError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tenancy::Secret;
-use tenancy::access_keys::{self, AccessKeyError, KeySettings, Listed};
+use tenancy::access_keys::{self, AccessKeyError, KeyConfiguration, KeySettings, Listed};
 use tenancy::account::TenantError;
 use tenancy::identity::{self, User};
 use types::{AccessKeyId, AccountId, ErrorKind, InvalidName, UnixMillis};
@@ -111,6 +111,9 @@ pub struct KeyInfo {
     /// The time from which it is refused, in milliseconds since 1970.
     #[schemars(with = "Option<u64>")]
     pub expires_at_ms: Option<UnixMillis>,
+    /// Set if a key that was just disabled or removed stays valid somewhere. It says what to do.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 /// A new access key with its secrets.
@@ -128,12 +131,19 @@ pub struct NewKey {
     pub bearer_token: String,
 }
 
+const REVOKE_CONFIGURED: &str = "take it out of credentials.json or the settings on each machine of that cluster, and restart them";
+
 /// An operation on access keys failed.
 #[derive(Debug, thiserror::Error)]
 pub enum KeysError {
     /// The id is malformed.
     #[error("this is no id of an access key")]
     Id(#[from] InvalidName),
+    /// No command revokes a key of the configuration.
+    #[error(
+        "the access key {0} is in this server's configuration, so it stays valid: {REVOKE_CONFIGURED}"
+    )]
+    Configured(AccessKeyId),
     /// The tenant was not found or not created.
     #[error(transparent)]
     Tenant(#[from] TenantsError),
@@ -149,6 +159,7 @@ impl OperationError for KeysError {
     fn kind(&self) -> ErrorKind {
         match self {
             Self::Id(_) => ErrorKind::Invalid,
+            Self::Configured(_) => ErrorKind::NotFound,
             Self::Tenant(error) => error.kind(),
             Self::Key(error) => error.kind(),
             Self::Store(error) => error.kind(),
@@ -234,7 +245,8 @@ impl Operation for DisableKey {
     type Error = KeysError;
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
-        set_disabled(control, &self.id, true).await
+        let warning = revocation_warning(control, &AccessKeyId::new(&self.id)?).await?;
+        Ok(with_warning(set_disabled(control, &self.id, true).await?, warning))
     }
 }
 
@@ -255,9 +267,10 @@ impl Operation for RemoveKey {
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
         let id = AccessKeyId::new(&self.id)?;
+        let warning = revocation_warning(control, &id).await?;
         let removed = list_one(control, &id).await?;
         control.keyring.access_keys.delete(&id).await?;
-        Ok(removed)
+        Ok(with_warning(removed, warning))
     }
 }
 
@@ -303,6 +316,7 @@ pub(crate) async fn describe(
             last_service,
             policy: key.limits.policy,
             expires_at_ms: key.limits.expires_at_ms,
+            warning: None,
         });
     }
     Ok(described)
@@ -316,6 +330,32 @@ async fn set_disabled(
     let id = AccessKeyId::new(id)?;
     control.keyring.access_keys.set_disabled(&id, is_disabled).await?;
     list_one(control, &id).await
+}
+
+/// Says where the key `id` stays valid if its record is disabled or removed. Refuses a configured key without a record.
+async fn revocation_warning(
+    control: &Control,
+    id: &AccessKeyId,
+) -> Result<Option<String>, KeysError> {
+    let access_keys = &control.keyring.access_keys;
+    Ok(match access_keys.configuration_of(id).await? {
+        None => None,
+        Some(KeyConfiguration::Own) => {
+            let configured = KeysError::Configured(id.clone());
+            if access_keys.find(id).await?.is_none() {
+                return Err(configured);
+            }
+            Some(configured.to_string())
+        }
+        Some(KeyConfiguration::OtherSite(url)) => Some(format!(
+            "the access key {id} is in the configuration of {url}, so it still works there, and works here again when \
+             that site is the primary: {REVOKE_CONFIGURED}"
+        )),
+    })
+}
+
+fn with_warning(keys: Vec<KeyInfo>, warning: Option<String>) -> Vec<KeyInfo> {
+    keys.into_iter().map(|key| KeyInfo { warning: warning.clone(), ..key }).collect()
 }
 
 /// A list that holds only the key `id`.
