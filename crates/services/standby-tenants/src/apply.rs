@@ -71,11 +71,11 @@ impl TenantsConfig {
         round: &Position,
         changes: &OwnerChanges,
     ) -> Result<Vec<String>, ChangeError> {
-        // First, because the stored record of the tenant is the only evidence that the queues are a predecessor's.
+        // First, because the stored record of the tenant is the only evidence that its records are a predecessor's.
         if let (RecordOwner::Tenant(id), TenantRecord::Present(portable)) =
             (changes.owner, &changes.tenant)
         {
-            self.remove_former_queues(round, id, portable).await?;
+            self.clear_for_successor(round, id, portable).await?;
         }
         let all = Vec::from_iter(&changes.records);
         let causes = match self.commit_piece(round, changes, &all, Urgency::Ordinary).await {
@@ -213,10 +213,8 @@ impl TenantsConfig {
             return Ok(Err(UNREADABLE));
         }
         match self.events.stage_definition(batch, key, stored, portable, new_copy).await {
-            Ok(true) => Ok(Ok(())),
-            Ok(false) => Ok(Err(OTHER_QUEUE)),
             Err(KvError::Corrupt(_)) => Ok(Err(UNREADABLE)),
-            Err(error) => Err(error),
+            staged => staged.map(Ok),
         }
     }
 
@@ -315,7 +313,6 @@ const UNREADABLE: &str =
     "the standby cannot read this record or its own copy: run `undercroft check` there";
 const NO_KEYRING: &str =
     "a machine of the standby lacks the keyring: see `undercroft status` there";
-const OTHER_QUEUE: &str = "the standby keeps the messages of another queue of this name: delete the queue at the primary, switch over, and receive them";
 const HIDDEN_KEY: &str = "the standby's configuration has another key with this id: give it the same secret or another id";
 
 fn changeable_kind(key: &Key) -> Option<FollowedKind> {

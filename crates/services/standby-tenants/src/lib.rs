@@ -7,6 +7,7 @@
 //! Secrets are in the clear in transit, and each site seals them under its own keyring.
 
 mod apply;
+mod kept;
 mod kinds;
 mod modes;
 mod position;
@@ -14,6 +15,7 @@ mod queues;
 mod records;
 mod round;
 mod send;
+mod successors;
 mod survey;
 #[cfg(test)]
 mod tests;
@@ -26,7 +28,9 @@ use events::Events;
 use kv::lease::BatchIds;
 use kv::{Batch, Kv, KvError, commit_known};
 use runtime::Runtime;
-use standby::{PartError, PartMode, SendProgress, Shortfall, SiteLink, SitePart, decode, encode};
+use standby::{
+    Kept, PartError, PartMode, SendProgress, Shortfall, SiteLink, SitePart, decode, encode,
+};
 use tenancy::Keychain;
 use tenancy::access_keys::AccessKeys;
 use tenancy::site::{AdoptedRoot, SiteRecord};
@@ -117,8 +121,24 @@ impl SitePart for TenantsPart {
         Ok(self.config.left_behind().await?)
     }
 
+    async fn waiting_at_standby(&self) -> Result<Vec<Shortfall>, PartError> {
+        Ok(self.config.waiting_at_standby().await?)
+    }
+
     async fn contents(&self) -> Result<Vec<String>, PartError> {
         Ok(self.config.contents().await?)
+    }
+
+    async fn kept(&self) -> Result<Vec<Kept>, PartError> {
+        Ok(self.config.kept().await?)
+    }
+
+    async fn recover(&self, kept: &Kept, name: &str) -> Result<(), PartError> {
+        self.config.recover(kept, name).await
+    }
+
+    async fn discard(&self, kept: &Kept) -> Result<(), PartError> {
+        self.config.discard(kept).await
     }
 }
 

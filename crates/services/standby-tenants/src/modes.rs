@@ -105,7 +105,7 @@ impl TenantsConfig {
         .await
     }
 
-    /// Does what a start omits on a standby: it records each account that has a key in the configuration.
+    /// Does what a start omits on a standby: it records the accounts that the configuration needs.
     async fn add_configured_tenants(&self, site: &SiteRecord) -> Result<(), ChangeError> {
         self.access_keys.load_root().await?;
         let accounts = Vec::from_iter(self.access_keys.credentials().accounts());

@@ -87,7 +87,7 @@ impl TenantsConfig {
                 Some(_) => {}
             }
         }
-        // Objects that were set aside here may need a named key. It goes with its tenant, as at the primary.
+        // Objects that were set aside here may need a named key. It goes with its tenant, or when a successor takes the number.
         own.retain(|_, stored| stored.kind != control::NAMED_KEY);
         let extra = own.into_iter().map(|(key, stored)| ExtraRecord { key, owner: stored.owner });
         differences.extra = extra.collect();

@@ -3,17 +3,14 @@
 //! `/site-tenants/last/led`, JSON, names the copy in which this site last led. Within that copy only a switchover makes it
 //! the standby, and a switchover hands over every queue.
 
-use kv::control::{self, FORMAT_VERSION, QUEUE, SITE_TENANTS, TENANT};
-use kv::{Batch, Cursor, Key, KeyRange, KvError, Reader, Write};
+use kv::control::{self, FORMAT_VERSION, QUEUE, SITE_TENANTS};
+use kv::{Batch, Key, KvError, Reader, Write};
 use serde::{Deserialize, Serialize};
 use standby::PartMode;
-use tenancy::account::Account;
 use tenancy::site::{SiteRecord, SiteRole};
-use types::AccountId;
 
-use crate::position::Position;
+use crate::TenantsConfig;
 use crate::records::Listing;
-use crate::{ChangeError, TenantsConfig};
 
 #[derive(PartialEq, Eq, Serialize, Deserialize)]
 struct LedCopy {
@@ -72,41 +69,6 @@ impl TenantsConfig {
             if queue.is_none_or(|queue| queue.shared_in.as_ref() != Some(&copy)) {
                 listed.digest = None;
             }
-        }
-        Ok(())
-    }
-
-    /// Deletes the queues of the tenant `id` if `portable` is the record of another tenant with that number.
-    pub(crate) async fn remove_former_queues(
-        &self,
-        round: &Position,
-        id: AccountId,
-        portable: &str,
-    ) -> Result<(), ChangeError> {
-        let tenant_key = TENANT.key(&[&id])?;
-        let wanted: Account = control::decode(&tenant_key, portable.as_bytes())?;
-        let is_former = |value: &[u8]| {
-            control::parse::<Account>(value)
-                .is_some_and(|it| it.created_at_ms != wanted.created_at_ms)
-        };
-        if !self.kv.get(&tenant_key).await?.is_some_and(|found| is_former(&found.value)) {
-            return Ok(());
-        }
-        let mut entries = Cursor::live(&*self.kv, KeyRange::prefix(&QUEUE.prefix(&[&id])?));
-        while let Some(entry) = entries.next().await? {
-            kv::transact(&self.runtime, || async {
-                // A repetition of this call may have stored the new tenant and its queues meanwhile.
-                let tenant = self.kv.get(&tenant_key).await?.filter(|it| is_former(&it.value));
-                let Some(tenant) = tenant else { return Ok(Some(())) };
-                let Some(stored) = self.kv.get(&entry.key).await? else { return Ok(Some(())) };
-                let mut batch = Batch::default();
-                self.guard_round(round, &mut batch).await?;
-                batch.unchanged(tenant_key.clone(), Some(tenant.revision));
-                batch.frees_room();
-                self.events.stage_removal(&mut batch, &entry.key, &stored, None).await?;
-                Ok::<_, ChangeError>(self.commit(batch).await?.then_some(()))
-            })
-            .await?;
         }
         Ok(())
     }

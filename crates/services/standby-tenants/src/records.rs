@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use events::EventQueue;
 use keys::TokenHash;
 use kv::control::{self, ControlKind, TENANT};
 use kv::{Cursor, Entry, Key, KeyRange, Kv, KvError, Reader};
@@ -59,11 +60,16 @@ impl TenantsConfig {
         Ok(Some(listing))
     }
 
-    /// `None` for an entry of another kind or scope.
+    /// `None` for an entry of another kind or scope, and for a queue that this site has set aside.
     fn listed(&self, followed: FollowedKind, entry: &Entry, scope: &Scope) -> Option<ListedRecord> {
         let owner = followed.owner_of(&entry.key, &entry.value);
         if !owner.is_none_or(|owner| scope.covers(owner))
             || control::kind_of(&entry.key) != Some(followed.kind)
+        {
+            return None;
+        }
+        if followed.form == RecordForm::Queue
+            && control::parse::<EventQueue>(&entry.value).is_some_and(|it| it.kept.is_some())
         {
             return None;
         }

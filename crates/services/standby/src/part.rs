@@ -52,6 +52,11 @@ pub trait SitePart: Send + Sync + 'static {
     /// The things at this site that are never sent, such as open uploads. The work is bounded.
     async fn left_behind(&self) -> Result<Vec<Shortfall>, PartError>;
 
+    /// The work that this standby has from its time as the primary, such as messages. The count is bounded.
+    async fn waiting_at_standby(&self) -> Result<Vec<Shortfall>, PartError> {
+        Ok(Vec::new())
+    }
+
     /// Some of what this site's clients have made, such as `bucket photos`. Only a site without any may become a standby.
     async fn contents(&self) -> Result<Vec<String>, PartError>;
 
@@ -97,7 +102,7 @@ pub struct Shortfall {
     pub what: String,
     /// Their place, such as `bucket photos`.
     pub place: String,
-    /// Their least number, if they were counted.
+    /// Their number as far as it is known, if they were counted.
     pub count: Option<u64>,
     /// The reason why the standby lacks them.
     pub cause: String,
@@ -124,12 +129,12 @@ pub struct CopyProgress {
     pub total: Option<u64>,
 }
 
-/// A bucket or table that was set aside.
+/// A bucket, table or queue that was set aside.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Kept {
     /// The name that operators give to commands. It is unique among all parts.
     pub id: String,
-    /// `bucket` or `table`.
+    /// `bucket`, `table` or `queue`.
     pub kind: String,
     /// The name that it had.
     pub name: String,

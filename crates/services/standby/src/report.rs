@@ -25,6 +25,9 @@ pub(crate) struct LossReport {
     pub(crate) copy: u64,
     pub(crate) parts: Vec<PartReport>,
     pub(crate) left_behind: Vec<Shortfall>,
+    /// The standby counts these, and the primary learns of them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) waiting_at_standby: Vec<Shortfall>,
     /// Whether the standby knows that its copy is whole. Until then it refuses a promotion, so the primary states no loss.
     pub(crate) is_known_to_standby: bool,
     /// The other site's last answer.
@@ -142,6 +145,9 @@ impl LossReport {
         }
         let is_known_there = theirs.copy == self.copy && theirs.loss_ms().is_some();
         self.is_known_to_standby = !own.leads() || is_known_there;
+        if own.leads() && other.follows(own.terms()) {
+            self.waiting_at_standby = theirs.waiting_at_standby;
+        }
         let is_source = other.leads() && own.follows(other.terms());
         if own.role == SiteRole::Standby && is_source && theirs.copy == self.copy {
             theirs.parts.into_iter().for_each(|part| self.absorb(part));
@@ -163,7 +169,16 @@ impl LossReport {
         self.line_error.as_ref().is_some_and(|cause| cause.ends_with(NO_MEMBER))
     }
 
+    /// Takes what this site has counted in `role`.
+    pub(crate) fn note_unsent(&mut self, role: SiteRole, found: Vec<Shortfall>) {
+        match role {
+            SiteRole::Standby => self.waiting_at_standby = found,
+            _ => self.left_behind = found,
+        }
+    }
+
     pub(crate) fn forget_parts(&mut self) {
+        self.waiting_at_standby.clear();
         for part in &mut self.parts {
             *part = PartReport { name: std::mem::take(&mut part.name), ..PartReport::default() };
         }

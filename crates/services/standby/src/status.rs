@@ -38,6 +38,8 @@ pub struct PairView {
     pub parts: Vec<PartReport>,
     /// The things that the primary has and never sends.
     pub left_behind: Vec<Shortfall>,
+    /// The messages and events that the standby has from its time as the primary.
+    pub waiting_at_standby: Vec<Shortfall>,
     /// Each says what is wrong and what to do, without a full stop.
     pub problems: Vec<String>,
 }
@@ -72,7 +74,7 @@ impl LocalSite {
     pub async fn fresh_view(&self) -> Result<Option<PairView>, SiteError> {
         let Some(pair) = self.read().await? else { return Ok(None) };
         let is_standby = pair.site.role == SiteRole::Standby;
-        let left_behind = if is_standby { None } else { Some(self.left_behind().await) };
+        let unsent = self.count_unsent(pair.site.role).await;
         let answer = match self.line(&pair.site) {
             Ok(line) => {
                 let answer = line.ask(StandingQuestion { has_news: false }, STATUS_WAIT).await;
@@ -93,15 +95,20 @@ impl LocalSite {
             }
             Err(error) => report.note_silence(&pair.standing, &error.to_string()),
         }
-        report.left_behind = left_behind.unwrap_or(report.left_behind);
+        report.note_unsent(pair.site.role, unsent);
         Ok(Some(view(pair.site, &pair.standing, report)))
     }
 
-    /// The things at this site that are never sent. A part that cannot count them says so in the list.
-    pub(crate) async fn left_behind(&self) -> Vec<Shortfall> {
+    /// The things at this site that are never sent; at a standby, those that wait. A part that cannot count them says so in
+    /// the list.
+    pub(crate) async fn count_unsent(&self, role: SiteRole) -> Vec<Shortfall> {
         let clock = &*self.config.runtime.clock;
         let counts = self.config.parts.iter().map(|part| async move {
-            let cause = match runtime::timeout(clock, LEFT_BEHIND_WAIT, part.left_behind()).await {
+            let count = match role {
+                SiteRole::Standby => part.waiting_at_standby(),
+                _ => part.left_behind(),
+            };
+            let cause = match runtime::timeout(clock, LEFT_BEHIND_WAIT, count).await {
                 Some(Ok(found)) => return bounded(found),
                 Some(Err(error)) => format!("they could not be counted: {error}"),
                 None => "they could not be counted in time".to_owned(),
@@ -125,9 +132,18 @@ fn view(site: SiteRecord, own: &SiteStanding, mut report: LossReport) -> PairVie
     let mut problems = Vec::from_iter(role_problem(&site, own, &report));
     problems.extend(progress_problems(&site, own, &report));
     let loss_ms = report.stated_loss_ms();
-    let LossReport { parts, left_behind, .. } = report;
+    let LossReport { parts, left_behind, waiting_at_standby, .. } = report;
     let refuses_primary = own.state.refuses_primary;
-    PairView { site, refuses_primary, other_role, loss_ms, parts, left_behind, problems }
+    PairView {
+        site,
+        refuses_primary,
+        other_role,
+        loss_ms,
+        parts,
+        left_behind,
+        waiting_at_standby,
+        problems,
+    }
 }
 
 fn role_problem(site: &SiteRecord, own: &SiteStanding, report: &LossReport) -> Option<String> {

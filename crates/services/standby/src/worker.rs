@@ -55,8 +55,23 @@ struct LeaderTenure {
     senders: Option<PartSenders>,
     handover: Option<HandoverTimes>,
     stored: Option<StoredReport>,
-    left_behind: Arc<Mutex<Option<Vec<Shortfall>>>>,
+    unsent: Arc<Mutex<Option<UnsentCount>>>,
     _chores: JoinSet<()>,
+}
+
+/// The things that this site never sends, as counted in one role.
+#[derive(Clone)]
+struct UnsentCount {
+    role: SiteRole,
+    counted_at: Duration,
+    found: Vec<Shortfall>,
+}
+
+impl UnsentCount {
+    /// A standby counts other things than a site in any other role.
+    fn holds_in(&self, role: SiteRole) -> bool {
+        (self.role == SiteRole::Standby) == (role == SiteRole::Standby)
+    }
 }
 
 /// Readings of the monotonic clock during one switchover.
@@ -115,9 +130,9 @@ impl Worker for SiteWorker {
 
 impl LeaderTenure {
     fn new(site: &LocalSite, term: &LeaderTerm) -> Self {
-        let left_behind = Arc::<Mutex<_>>::default();
+        let unsent = Arc::<Mutex<_>>::default();
         let mut chores = JoinSet::new();
-        chores.spawn(do_chores(site.clone(), term.clone(), left_behind.clone()));
+        chores.spawn(do_chores(site.clone(), term.clone(), unsent.clone()));
         Self {
             site: site.clone(),
             term: term.clone(),
@@ -130,7 +145,7 @@ impl LeaderTenure {
             senders: None,
             handover: None,
             stored: None,
-            left_behind,
+            unsent,
             _chores: chores,
         }
     }
@@ -286,10 +301,8 @@ impl LeaderTenure {
             }
             Err(cause) => report.note_silence(&pair.standing, &cause),
         }
-        if pair.site.role != SiteRole::Standby
-            && let Some(left_behind) = self.left_behind.lock().clone()
-        {
-            report.left_behind = left_behind;
+        if let Some(count) = self.unsent.lock().clone().filter(|it| it.holds_in(pair.site.role)) {
+            report.note_unsent(count.role, count.found);
         }
         report.mode_error.clone_from(&self.mode_error);
         report.age_ms = 0;
@@ -329,22 +342,18 @@ impl LeaderTenure {
 }
 
 /// The parts' work that may take long, and so must not delay a heartbeat.
-async fn do_chores(
-    site: LocalSite,
-    term: LeaderTerm,
-    left_behind: Arc<Mutex<Option<Vec<Shortfall>>>>,
-) {
-    let mut counted_at = None;
+async fn do_chores(site: LocalSite, term: LeaderTerm, unsent: Arc<Mutex<Option<UnsentCount>>>) {
     while term.lasts_at(site.monotonic()) {
         let mut pause = EXPIRY_PAUSE;
         if let Ok(Some(pair)) = site.read().await {
-            if pair.site.role == SiteRole::Standby {
-                counted_at = None;
-                *left_behind.lock() = None;
-            } else if counted_at.is_none_or(|at| site.since(at) >= LEFT_BEHIND_LIFE) {
-                counted_at = Some(site.monotonic());
-                let found = site.left_behind().await;
-                *left_behind.lock() = Some(found);
+            let role = pair.site.role;
+            let is_current = unsent.lock().as_ref().is_some_and(|count| {
+                count.holds_in(role) && site.since(count.counted_at) < LEFT_BEHIND_LIFE
+            });
+            if !is_current {
+                let counted_at = site.monotonic();
+                let found = site.count_unsent(role).await;
+                *unsent.lock() = Some(UnsentCount { role, counted_at, found });
             }
             for part in &site.config.parts {
                 if let Err(error) = part.expire_kept(&pair.site).await {

@@ -32,6 +32,8 @@ pub struct PairStatus {
     pub missing: Vec<Shortfall>,
     /// The things that the primary has and never sends.
     pub left_behind: Vec<Shortfall>,
+    /// The messages and events that the standby has from its time as the primary.
+    pub waiting_at_standby: Vec<Shortfall>,
     /// The time for which the standby keeps a bucket or table that the primary has deleted.
     pub keep_deleted_secs: u64,
     /// Each says what is wrong and what to do.
@@ -87,12 +89,12 @@ pub struct KeptList {
     pub kept: Vec<KeptInfo>,
 }
 
-/// A bucket or table that was set aside.
+/// A bucket, table or queue that was set aside.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct KeptInfo {
     /// Its name for `site recover` and `site discard`.
     pub id: String,
-    /// `bucket` or `table`.
+    /// `bucket`, `table` or `queue`.
     pub kind: String,
     /// The name that it had.
     pub name: String,
@@ -120,8 +122,16 @@ impl From<SiteRole> for RoleName {
 
 impl From<PairView> for PairStatus {
     fn from(view: PairView) -> Self {
-        let PairView { site, refuses_primary, other_role, loss_ms, parts, left_behind, problems } =
-            view;
+        let PairView {
+            site,
+            refuses_primary,
+            other_role,
+            loss_ms,
+            parts,
+            left_behind,
+            waiting_at_standby,
+            problems,
+        } = view;
         let missing = parts.iter().flat_map(|part| part.missing.clone()).collect();
         let part = |PartReport { name, loss_ms, copying, error, .. }| PartStatus {
             name,
@@ -143,6 +153,7 @@ impl From<PairView> for PairStatus {
             parts: parts.into_iter().map(part).collect(),
             missing,
             left_behind,
+            waiting_at_standby,
             keep_deleted_secs: site.keep_deleted_seconds,
             problems,
         }

@@ -82,13 +82,15 @@ impl Events {
         self.store_settings(queue, read, wanted).await
     }
 
-    /// The queues of one tenant, or of all.
+    /// The queues of one tenant, or of all, without those that were set aside.
     ///
     /// # Errors
     /// Those of the store.
     #[runtime::boxed]
     pub async fn queues(&self, tenant: Option<AccountId>) -> Result<Vec<EventQueue>, KvError> {
-        self.read_all(QUEUE, tenant).await
+        let mut queues: Vec<EventQueue> = self.read_all(QUEUE, tenant).await?;
+        queues.retain(|queue| queue.kept.is_none());
+        Ok(queues)
     }
 
     /// One queue.
@@ -176,6 +178,7 @@ impl Events {
     }
 
     /// Empties a queue in one commit: it gets a new generation, and the sweeper deletes the messages of the old one.
+    /// The purge follows to a standby, which may hold messages from its time as the primary.
     ///
     /// # Errors
     /// [`EventError`].
@@ -186,16 +189,24 @@ impl Events {
         transact(runtime, || async {
             let (mut current, read) = self.reread(queue).await?;
             let counter = QueueReads::new(&*self.feeds.kv, &current).counter().await?;
-            // This also bounds what repeated purges add to a full store.
-            if counter.is_some_and(|counter| counter.messages == 0) {
+            let is_empty = counter.is_some_and(|counter| counter.messages == 0);
+            let is_paired = tenancy::site::read(&*self.feeds.kv).await?.is_some();
+            if is_empty && !is_paired {
                 return Ok(Some(()));
             }
             let mut batch = Batch::default();
-            current.drop_messages(batch.frees_room())?;
-            current.generation = Some(runtime.entropy.nonzero_u64());
-            batch.write(Write::Add(current.count_key(), 0));
+            batch.frees_room();
+            // An empty queue keeps its generation, which bounds what repeated purges add to a full store.
+            if !is_empty {
+                current.drop_messages(&mut batch)?;
+                current.generation = Some(runtime.entropy.nonzero_u64());
+                batch.write(Write::Add(current.count_key(), 0));
+            }
+            if is_paired {
+                current.last_purge = Some(runtime.entropy.nonzero_u64());
+            }
             control::put(&mut batch, current.record_key()?, Some(read), &current)?;
-            Ok(self.feeds.commit(batch).await?.then_some(()))
+            Ok(self.commit_definition(current.tenant, batch).await?.then_some(()))
         })
         .await
     }
@@ -222,7 +233,8 @@ impl Events {
     ) -> Result<(EventQueue, Revision), EventError> {
         let missing = || EventError::NoQueue(name.chars().take(80).collect());
         let key = record_key(QUEUE, tenant, name).map_err(|_| missing())?;
-        control::read(&*self.feeds.kv, &key).await?.ok_or_else(missing)
+        let found = control::read::<EventQueue>(&*self.feeds.kv, &key).await?;
+        found.filter(|(queue, _)| queue.kept.is_none()).ok_or_else(missing)
     }
 
     /// The present record of `queue`. A later queue of its name does not count, because it has another policy.

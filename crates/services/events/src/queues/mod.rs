@@ -5,6 +5,7 @@
 
 mod check;
 mod fill;
+mod kept;
 mod keys;
 mod manage;
 mod policy;
@@ -30,6 +31,7 @@ use types::units::ByteSize;
 
 pub use self::check::{QueueFault, check_queues};
 pub use self::fill::{QueueFill, QueueLimit};
+pub use self::kept::KeptQueue;
 pub use self::policy::QueuePermission;
 pub use self::receipts::MessageReceipt;
 pub use self::receive::{QueueLength, QueuedMessage, ReceiveOptions};

@@ -11,6 +11,7 @@ use tenancy::{QueueAddress, QueueRef};
 use types::{AccountId, QueueName, Revision, UnixMillis};
 
 use super::BATCH_MAX_BYTES;
+use super::kept::KeptQueue;
 use crate::error::EventError;
 
 /// The size limit that release 0.3 reported for each queue.
@@ -44,6 +45,12 @@ pub struct EventQueue {
     /// Format 4: the copy of a pair of sites in which the primary was seen to have this queue too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shared_in: Option<String>,
+    /// Format 4: a random number that each purge in a pair of sites replaces, so that the standby purges too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) last_purge: Option<u64>,
+    /// Format 4: set while the queue is set aside. `name` is then a hidden one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kept: Option<KeptQueue>,
 }
 
 /// Whose messages a queue holds. Each value includes those before it.
@@ -187,6 +194,8 @@ impl EventQueue {
             sealed_secret: None,
             senders: MessageSenders::default(),
             shared_in: None,
+            last_purge: None,
+            kept: None,
         }
     }
 
@@ -196,9 +205,11 @@ impl EventQueue {
     /// There is no such queue, or its record is damaged.
     pub fn authorized(found: &QueueRef) -> Result<Self, EventError> {
         let QueueAddress { owner, name } = &found.address;
-        let record = found.record.as_ref().ok_or_else(|| EventError::NoQueue(name.to_string()))?;
+        let missing = || EventError::NoQueue(name.to_string());
+        let record = found.record.as_ref().ok_or_else(missing)?;
         let key = QUEUE.key(&[owner, name]).map_err(KvError::from)?;
-        Ok(control::decode(&key, &record.value)?)
+        let queue: Self = control::decode(&key, &record.value)?;
+        if queue.kept.is_some() { Err(missing()) } else { Ok(queue) }
     }
 
     /// Whether it has ever taken a client's message. Unlike an event, such a message may be the only copy of its data.

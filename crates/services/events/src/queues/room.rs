@@ -45,7 +45,7 @@ pub struct QueueHolding {
     pub bytes: u64,
 }
 
-/// What the queues of one tenant, or of all, hold.
+/// What the queues of one tenant, or of all, hold. Those that were set aside do not count.
 ///
 /// # Errors
 /// Those of the store.
@@ -54,7 +54,8 @@ pub async fn queue_holdings(
     kv: &dyn Kv,
     tenant: Option<AccountId>,
 ) -> Result<Vec<QueueHolding>, KvError> {
-    let queues: Vec<EventQueue> = read_all(kv, QUEUE, tenant).await?;
+    let mut queues: Vec<EventQueue> = read_all(kv, QUEUE, tenant).await?;
+    queues.retain(|queue| queue.kept.is_none());
     let mut counters = Vec::new();
     for some in queues.chunks(QUEUES_PER_READ) {
         let keys = Vec::from_iter(some.iter().flat_map(|it| [it.count_key(), it.bytes_key()]));

@@ -18,6 +18,8 @@ struct QueueDefinition {
     created_at_ms: UnixMillis,
     changed_at_ms: UnixMillis,
     settings: QueueSettings,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    last_purge: Option<u64>,
 }
 
 /// The definition in the record of a queue, as JSON; `None` if the record is damaged.
@@ -27,9 +29,8 @@ pub fn queue_definition(record: &[u8]) -> Option<Vec<u8>> {
 
 impl Events {
     /// Adds to `batch` what gives the queue at `key`, whose record is `stored`, this [`queue_definition`]. Its messages stay,
-    /// unless the definition is that of another queue of the same name.
-    ///
-    /// Returns `false`, and adds nothing, if a queue that must stay has the name. See [`Self::stage_removal`] for `new_copy`.
+    /// unless the queue was purged, or the definition is that of another queue of the same name. They then fare as in
+    /// [`Self::stage_removal`].
     ///
     /// # Errors
     /// Those of the store, or the definition or the record is damaged.
@@ -41,16 +42,18 @@ impl Events {
         stored: Option<&'a Versioned>,
         definition: &'a [u8],
         new_copy: Option<&'a str>,
-    ) -> Result<bool, KvError> {
+    ) -> Result<(), KvError> {
         let wanted: QueueDefinition = control::decode(key, definition)?;
         let mut own: Option<EventQueue> =
             stored.map(|stored| control::decode(key, &stored.value)).transpose()?;
         // The messages of a former queue must not come under the policy of its successor.
-        if let Some(former) = own.take_if(|own| own.created_at_ms != wanted.created_at_ms) {
-            if self.must_stay(&former, new_copy).await? {
-                return Ok(false);
-            }
-            former.drop_messages(batch)?;
+        let is_former = |own: &mut EventQueue| {
+            own.kept.is_some()
+                || own.created_at_ms != wanted.created_at_ms
+                || own.last_purge != wanted.last_purge
+        };
+        if let Some(former) = own.take_if(is_former) {
+            self.retire(batch, &former, new_copy).await?;
         }
         let mut queue = own.unwrap_or_else(|| {
             let address = QueueAddress { owner: wanted.tenant, name: wanted.name };
@@ -61,18 +64,19 @@ impl Events {
         queue.created_at_ms = wanted.created_at_ms;
         queue.changed_at_ms = wanted.changed_at_ms;
         queue.settings = wanted.settings;
+        queue.last_purge = wanted.last_purge;
         queue.shared_in = new_copy.map(str::to_owned);
         control::put(batch, key.clone(), stored.map(|stored| stored.revision), &queue)?;
-        Ok(true)
+        Ok(())
     }
 
     /// Adds the deletion of a queue that the primary lacks to `batch`.
     ///
     /// `new_copy` names the pair's copy if it began after this site last led. The primary may then never have known the
-    /// queue. So one with messages of clients stays as it is, with its policy, unless the primary had it in that copy.
+    /// queue. So one with messages of clients is set aside, with its policy, unless the primary had it in that copy.
     ///
     /// # Errors
-    /// Those of the store.
+    /// Those of the store, or the record is damaged.
     #[runtime::boxed]
     pub async fn stage_removal<'a>(
         &'a self,
@@ -82,12 +86,25 @@ impl Events {
         new_copy: Option<&'a str>,
     ) -> Result<(), KvError> {
         let queue: EventQueue = control::decode(key, &stored.value)?;
-        if !self.must_stay(&queue, new_copy).await? {
-            let deletion = queue.deletion(key.clone(), stored.revision)?;
-            batch.guards.extend(deletion.guards);
-            batch.writes.extend(deletion.writes);
+        if queue.kept.is_none() {
+            self.retire(batch, &queue, new_copy).await?;
+            batch.unchanged(key.clone(), Some(stored.revision)).write(Write::Delete(key.clone()));
         }
         Ok(())
+    }
+
+    /// Sets the messages of `queue` aside, or drops them. The caller replaces or deletes its record.
+    async fn retire(
+        &self,
+        batch: &mut Batch,
+        queue: &EventQueue,
+        new_copy: Option<&str>,
+    ) -> Result<(), KvError> {
+        if queue.kept.is_some() || self.must_stay(queue, new_copy).await? {
+            self.set_aside(batch, queue).await
+        } else {
+            queue.drop_messages(batch)
+        }
     }
 
     async fn must_stay(&self, queue: &EventQueue, new_copy: Option<&str>) -> Result<bool, KvError> {

@@ -7,18 +7,18 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use events::{MessageContent, NatsOptions, NewMessage, NewTarget, QueueSweeper, ReceiveOptions};
-use iam::{Actor, IamError};
+use iam::{Actor, IamError, KeyWrite};
 use kv::engine::headroom::Headroom;
 use kv::{Batch, Key, Write};
 use runtime::Worker as _;
 use standby::{PartCalls as _, PartMode, SitePart as _};
-use tenancy::access_keys::AccessKeys;
+use tenancy::access_keys::{AccessKeys, KeySettings};
 use tenancy::action::iam::IamAction;
 use tenancy::action::{CreateBucket, GetItem, PutItem, events::SendMessage};
 use tenancy::identity::IdentityRevision;
 use tenancy::policy::KeyValues;
 use tenancy::{
-    AccessKey, Credentials, IamResource, QueueAddress, Refusal, Requester, TableAddress,
+    AccessKey, Credentials, IamResource, QueueAddress, Refusal, Requester, Secret, TableAddress,
 };
 use types::{AccountId, BucketName, ErrorKind, QueueName, TableName};
 
@@ -98,7 +98,7 @@ async fn the_standby_adopts_the_root_account_while_it_runs_and_at_its_next_start
         let credentials = Credentials::new([configured(2, "root-b", "secret of b")]);
         AccessKeys::new(kv.clone(), runtime.clone(), writer.clone(), keychain.clone(), credentials)
     };
-    let root_of = |machine: &AccessKeys| machine.credentials().find("root-b").unwrap().account;
+    let root_of = |machine: &AccessKeys| machine.credentials().present_account(account(2));
     let running = start_machine();
     let adoption = async {
         pair.sync().await;
@@ -121,7 +121,27 @@ async fn the_standby_adopts_the_root_account_while_it_runs_and_at_its_next_start
     assert_eq!(root_of(&restarted), account(1));
     assert_eq!(pair.standby.tenants().await, [account(1)]);
     assert!(pair.standby.admits(&configured(1, "root-a", "secret of a")).await);
-    assert!(pair.standby.admits(&configured(1, "root-b", "secret of b")).await);
+    for machine in [running, restarted] {
+        assert!(machine.credentials().find("root-b").is_none());
+    }
+}
+
+#[tokio::test]
+async fn the_key_of_an_added_cluster_opens_nothing_in_any_later_role() {
+    let own = configured(2, "root-b", "secret of b");
+    let pair = Pair::new().await;
+    let Pair { primary: a, standby: b, .. } = &pair;
+    assert!(b.admits(&own).await);
+    pair.sync().await;
+    assert!(!b.admits(&own).await);
+    let pair = Pair::of(b.clone(), a.clone(), 2).await;
+    pair.sync().await;
+    assert!(!b.admits(&own).await && !a.admits(&own).await);
+    b.set_mode(PartMode::Alone).await;
+    assert!(!b.admits(&own).await);
+    assert_eq!(Vec::from_iter(b.handles().access_keys.credentials().ignored_keys()), [own.id]);
+    assert!(b.admits(&configured(1, "root-a", "secret of a")).await);
+    assert!(b.admits(&b.handles().access_keys.create(account(1), "").await.unwrap().key).await);
 }
 
 #[tokio::test]
@@ -216,7 +236,6 @@ async fn a_switchover_loses_no_revocation_and_no_change_slips_past_it() {
     b.handles().access_keys.delete(&bob.id).await.unwrap();
     pair.sync().await;
     assert!(!a.admits(&bob).await);
-    assert!(a.admits(&configured(1, "root-b", "secret of b")).await);
     assert!(b.admits(&configured(1, "root-a", "secret of a")).await);
     assert_eq!(a.get("/access-keys/root-a").await, None, "its configuration decides");
 }
@@ -295,13 +314,48 @@ async fn an_unreadable_record_is_reported_and_holds_back_no_other() {
 }
 
 #[tokio::test]
-async fn a_key_in_both_configurations_is_not_stored_and_must_have_one_secret() {
-    for (secret, faults) in [("the same", 0), ("another", 1)] {
-        let primary = Site::new(configured(1, "admin", "the same")).await;
-        let standby = Site::new(configured(2, "admin", secret)).await;
-        let pair = Pair::of(primary, standby, 1).await;
-        assert_eq!(pair.settle().await.missing.len(), faults);
-        assert_eq!(usize::from(pair.standby.get("/access-keys/admin").await.is_some()), faults);
+async fn of_two_configured_keys_with_one_id_only_that_of_the_first_primary_works() {
+    for secret in ["the same", "another"] {
+        let key = configured(1, "admin", "the same");
+        let a = Site::new(key.clone()).await;
+        let b = Site::new(configured(2, "admin", secret)).await;
+        Pair::of(a.clone(), b.clone(), 1).await.sync().await;
+        assert!(b.admits(&key).await && !b.admits(&configured(1, "admin", "another")).await);
+        let ignored = b.handles().access_keys.credentials().ignored_keys();
+        assert_eq!(ignored.is_empty(), secret == "the same");
+
+        // Its configuration hides a stored key of that id.
+        let pair = Pair::of(b.clone(), a.clone(), 2).await;
+        let access_keys = &b.handles().access_keys;
+        access_keys.delete(&key.id).await.unwrap();
+        let settings =
+            KeySettings { secret: Some(Secret::new(secret.repeat(2))), ..KeySettings::default() };
+        let root = Actor::Operator(account(1));
+        b.iam.put_key(&root, (None, "admin"), &settings, KeyWrite::Create).await.unwrap();
+        assert_eq!(pair.settle().await.missing.len(), 1);
+    }
+}
+
+#[tokio::test]
+async fn a_new_tenant_inherits_no_name_of_a_kms_key() {
+    const NAMED_KEY: &str = r#"{"v":1,"name":"app","is_enabled":true,"created_at_ms":5}"#;
+    for sends_deletion in [false, true] {
+        let pair = Pair::new().await;
+        let Pair { primary, standby, .. } = &pair;
+        let tenant = primary.add_tenant("111111111111").await;
+        let path = format!("/tenants/{tenant}/named-keys/app");
+        primary.put(&path, NAMED_KEY).await;
+        pair.sync().await;
+        assert!(standby.get(&path).await.is_some());
+        primary.remove_tenant(tenant).await;
+        primary.write(Write::Delete(Key::control(&path).unwrap())).await;
+        if sends_deletion {
+            pair.sync().await;
+        }
+        primary.clock.advance(Duration::from_secs(1));
+        primary.add_tenant("111111111111").await;
+        pair.sync().await;
+        assert_eq!(standby.get(&path).await, None);
     }
 }
 
@@ -331,13 +385,17 @@ async fn queues_follow_and_the_messages_of_a_standby_do_not_expire() {
     let root = account(1);
     let jobs = add_queue(a, root, "jobs").await;
     add_queue(a, root, "empty").await;
+    let named = a.part.left_behind().await.unwrap();
+    assert!(matches!(&named[..], [only] if only.place == "all queues"), "{named:?}");
     let content = MessageContent { body: "work".to_owned(), ..MessageContent::default() };
     a.handles().events.send(&jobs, &[NewMessage { content, delay_s: None }]).await.unwrap();
     pair.sync().await;
     let named = a.part.left_behind().await.unwrap();
-    assert!(matches!(&named[..], [only] if only.count == Some(1) && only.place.contains("jobs")));
+    assert!(matches!(&named[..], [_, it] if it.count == Some(1) && it.place.contains("jobs")));
 
     let pair = Pair::of(b.clone(), a.clone(), 2).await;
+    let named = a.part.waiting_at_standby().await.unwrap();
+    assert!(matches!(&named[..], [it] if it.count == Some(1) && it.place.contains("jobs")));
     let queues = &b.handles().events;
     let copy = queues.queue(root, "jobs").await.unwrap();
     let shorten = |settings: &mut events::QueueSettings| {

@@ -50,11 +50,11 @@ pub enum SiteCommand {
     ///
     /// Run it at both sites. Each then takes writes by itself.
     Remove(AskingArgs),
-    /// List the buckets and tables that this site has set aside.
+    /// List the buckets, tables and queues that this site has set aside.
     Kept(CallArgs),
-    /// Give a kept bucket or table back to its tenant.
+    /// Give a kept bucket, table or queue back to its tenant.
     Recover(RecoverKeptArgs),
-    /// Delete a kept bucket or table.
+    /// Delete a kept bucket, table or queue.
     Discard(DiscardArgs),
 }
 
@@ -180,8 +180,8 @@ impl AddSiteArgs {
         let key = RemoteKey::of_file(&self.key_file)?.credentials;
         ensure!(key.session_token.is_none(), "give a root key, not a temporary one");
         output::progress(
-            "The root keys in the other cluster's configuration stay valid. They become root keys of this cluster's root \
-             tenant: there at once, and here after a switchover.",
+            "The other cluster gets the access keys of this one. Its own keys stop working for good, also those of its \
+             credentials.json and its settings.",
         );
         self.call.run(AddSite {
             to: SecretUrl(self.to),

@@ -58,6 +58,7 @@ pub(super) fn before_switchover(pair: &PairStatus) -> anyhow::Result<OrderQuesti
         "Writes pause until {url} has everything. That site then takes them, and this one serves only reads."
     )];
     consequences.extend(list("These stay at this site, and are kept:", &pair.left_behind));
+    consequences.extend(list("These wait at the other site:", &pair.waiting_at_standby));
     consequences.push("Temporary keys and sign-ins of this site do not work there.".to_owned());
     Ok(OrderQuestion { consequences, question: "Exchange the roles?" })
 }
@@ -113,7 +114,7 @@ pub(super) fn before_rejoin(pair: &PairStatus) -> anyhow::Result<OrderQuestion> 
     ensure!(!follows || !pair.other.role.is_some_and(leads), OrderRefusal::Follows);
     let mut consequences = vec![
         format!("This site becomes a copy of {}.", pair.other.url),
-        "Objects and items that only this site has are set aside: `undercroft site kept` lists them.".to_owned(),
+        "Objects, items and queues that only this site has are set aside: `undercroft site kept` lists them.".to_owned(),
         "Tenants, identities and settings take the state of the other site, so a key that was revoked only here works again."
             .to_owned(),
     ];
@@ -138,7 +139,7 @@ pub(super) fn before_removal(pair: &PairStatus) -> anyhow::Result<OrderQuestion>
         consequences.push("Its copy is not whole.".to_owned());
     }
     consequences
-        .push("Buckets and tables that are kept here stay until you discard them.".to_owned());
+        .push("All that `undercroft site kept` lists stays until you discard it.".to_owned());
     consequences
         .push("The two cannot be paired again, because a new standby must be empty.".to_owned());
     Ok(OrderQuestion { consequences, question: "End the pair?" })
@@ -175,6 +176,7 @@ impl Render for SiteStatus {
         lines.extend(pair.parts.iter().map(part_line));
         lines.extend(list("The standby lacks:", &pair.missing));
         lines.extend(list("These stay where they are:", &pair.left_behind));
+        lines.extend(list("These wait at the standby:", &pair.waiting_at_standby));
         let keep_deleted = TimeSpan::from_secs(pair.keep_deleted_secs);
         lines.push(format!("The standby keeps deleted buckets and tables for {keep_deleted}."));
         lines.extend(pair.problems.iter().map(|problem| format!("Problem: {problem}.")));
