@@ -1,9 +1,10 @@
 // The selected rows of the object list: their size, and deleting or undeleting them in steps.
 
 import { refresh } from "./console.js";
+import { listNames, report } from "./outcome.js";
 import { act, byId, counted, messageOf, size } from "./requests.js";
+import { continueScan, isScanning, stopScan } from "./scan.js";
 
-const NAMES_SHOWN = 6;
 const working = /** @type {HTMLDialogElement} */ (byId("working"));
 let measuring = new AbortController();
 
@@ -22,16 +23,16 @@ function selected() {
 async function showSelection() {
   const ticked = selected();
   const all = document.getElementById("select-all");
-  const isWhole = ticked.length === boxes().length;
+  const isWhole = ticked.length > 0 && ticked.length === boxes().length;
   if (all) Object.assign(all, { checked: isWhole, indeterminate: ticked.length > 0 && !isWhole });
   byId("selection").hidden = ticked.length === 0;
   byId("tools").hidden = byId("views").hidden = ticked.length > 0;
   byId("selection-count").textContent = `${ticked.length} selected`;
-  const names = ticked.map((box) => box.dataset.name ?? "");
-  if (names.length > NAMES_SHOWN + 1) names.splice(NAMES_SHOWN, Infinity, `and ${names.length - NAMES_SHOWN} more`);
-  byId("doomed").replaceChildren(...names.map((name) => Object.assign(document.createElement("li"), { textContent: name })));
+  document.getElementById("rename")?.toggleAttribute("hidden", ticked.length > 1);
+  const doomed = document.getElementById("doomed");
+  if (doomed) listNames(doomed, ticked.map((box) => box.dataset.name ?? ""));
   /** @type {(text: string) => void} */
-  const say = (text) => void (byId("selection-size").textContent = byId("doomed-size").textContent = text);
+  const say = (text) => document.querySelectorAll("#selection-size, #doomed-size").forEach((it) => (it.textContent = text));
   measuring.abort();
   const { signal } = (measuring = new AbortController());
   const folders = ticked.filter((box) => box.name === "folder").map((box) => [box.name, box.value]);
@@ -53,10 +54,21 @@ async function showSelection() {
  */
 export async function reloadListing() {
   const kept = new Set(selected().map((box) => box.name + box.value));
+  stopScan();
   const isFresh = await refresh("#listing, #views").then(() => true, () => false);
   byId("stale").hidden = isFresh;
   for (const box of boxes()) box.checked = kept.has(box.name + box.value);
+  if (selected().length === 0) void continueScan();
   await showSelection();
+}
+
+/**
+ * Unticks all rows, and loads the list again.
+ * @returns {Promise<void>}
+ */
+export function clearSelection() {
+  for (const box of boxes()) box.checked = false;
+  return reloadListing();
 }
 
 /**
@@ -87,27 +99,34 @@ async function change(action, verb, withVersions) {
   } catch (error) {
     total.failure = messageOf(error);
   }
-  for (const box of boxes()) box.checked = false;
-  await reloadListing();
+  await clearSelection();
   working.close();
   const kept = total.failed > 0 ? `${counted(total.failed, "object")} stayed unchanged. The first:` : rest.length > 0 ? "The rest is unchanged." : "";
-  document.getElementById("notice")?.remove();
-  Object.assign(byId("outcome"), { hidden: false, className: `callout ${kept ? "warn" : "good"}` });
-  byId("outcome-text").textContent = `${summary()} ${kept} ${total.failure}`.trim();
+  report(`${summary()} ${kept} ${total.failure}`.trim(), kept !== "");
 }
 
 byId("listing").addEventListener("change", ({ target }) => {
   if (target instanceof HTMLInputElement && target.id === "select-all") for (const box of boxes()) box.checked = target.checked;
+  // A scan would push ticked rows off the page.
+  stopScan();
   void showSelection();
+});
+
+byId("listing").addEventListener("click", ({ target }) => {
+  if (!(target instanceof Element && target.id === "scan-toggle")) return;
+  if (isScanning()) return stopScan();
+  for (const box of boxes()) box.checked = false;
+  void showSelection();
+  void continueScan();
 });
 
 // A download leaves the page as it is, so its form may be sent again.
 byId("selection").addEventListener("submit", (event) => event.stopPropagation());
 
-byId("DeleteObjects").addEventListener("submit", (event) => {
+document.getElementById("DeleteObjects")?.addEventListener("submit", (event) => {
   event.preventDefault();
   const form = /** @type {HTMLFormElement} */ (event.target);
-  const withVersions = new FormData(form).has("versions");
+  const withVersions = new FormData(form).get("versions") === "on";
   form.reset();
   form.closest("dialog")?.close();
   void change("DeleteObjects", "Delet", withVersions);
@@ -115,4 +134,7 @@ byId("DeleteObjects").addEventListener("submit", (event) => {
 document.getElementById("selection-undelete")?.addEventListener("click", () => void change("UndeleteObjects", "Undelet", false));
 
 // Browsers restore ticks when the user comes back.
-addEventListener("pageshow", () => void showSelection());
+addEventListener("pageshow", () => {
+  void showSelection();
+  if (selected().length === 0) void continueScan();
+});

@@ -82,6 +82,12 @@ fn objects() {
 }
 
 #[test]
+fn object_copies() {
+    soak::needs!(Python);
+    under_dev("test_object_copies.py", "--nodes=1");
+}
+
+#[test]
 fn queues() {
     soak::needs!(Python);
     under_dev("test_queues.py", "--nodes=1");
@@ -94,9 +100,22 @@ fn tables() {
 }
 
 #[test]
+fn table_copies() {
+    soak::needs!(Python);
+    under_dev("test_table_copies.py", "--nodes=1");
+}
+
+#[test]
 fn usage() {
     soak::needs!(Python);
     under_dev("test_usage.py", FAST_DAYS);
+}
+
+#[test]
+fn browser_buckets() {
+    soak::needs!(Python, Program("chromium"), File(AXE));
+    let flags = "--nodes=1 --allow-outbound=127.0.0.1 --audit-log=audit.jsonl";
+    under_dev("test_browser_buckets.py", flags);
 }
 
 #[test]
@@ -125,9 +144,34 @@ fn browser_objects() {
 }
 
 #[test]
+fn browser_copies() {
+    soak::needs!(Python, Program("chromium"), File(AXE));
+    under_dev("test_browser_copies.py", "--nodes=1");
+}
+
+/// A soak searches a million keys.
+#[test]
+fn browser_search() {
+    soak::needs!(Python, Program("chromium"), File(AXE));
+    let scratch = Scratch::with_other_account();
+    let server = started(&with_flags(Launch::one_drive(&scratch), ""));
+    let keys = std::env::var("UC_KEYS").unwrap_or_else(|_| soak::size(7600, 1_000_000).to_string());
+    let finished =
+        script("test_browser_search.py", &server, &scratch).env("UC_KEYS", &keys).succeed();
+    println!("{}", finished.stdout);
+    stop(server);
+}
+
+#[test]
 fn browser_site() {
     soak::needs!(Python, Program("chromium"), File(AXE));
     with_own_servers("test_browser_site.py", &[]);
+}
+
+#[test]
+fn browser_tables() {
+    soak::needs!(Python, Program("chromium"), File(AXE));
+    under_dev("test_browser_tables.py", "--nodes=1");
 }
 
 /// Each class has the time of a whole script.
@@ -136,6 +180,7 @@ fn browser_pages() {
     soak::needs!(Python, Program("chromium"), File(AXE));
     let scratch = Scratch::with_other_account();
     let launch = Launch::light(&scratch).arg("--allow-outbound=127.0.0.1");
+    let launch = launch.arg("--audit-log=audit.jsonl");
     let server = started(&with_flags(launch, FAST_DAYS));
     for class in ["Tour", "DataPages", "AccessPages", "ClusterPages"] {
         pass(script("test_browser_pages.py", &server, &scratch).arg(class));

@@ -5,34 +5,31 @@ use serde_json::{Value, json};
 use xml::Element;
 
 use super::listing::ListPage;
-use super::stored::{BucketStore, SettingKind, parse};
+use super::stored::{BucketStore, SettingKind};
+use crate::pages::objects::snapshots;
 use crate::problem::{Problem, UnlessDenied as _};
 use crate::reply::{Link, Outcome, Reply};
 use crate::visit::Visit;
 
 const INVENTORIES: SettingKind = SettingKind("inventory", "ListInventoryConfigurationsResult");
 const SNAPSHOT: &str = "x-tigris-snapshot";
+const ACTIONS: [&str; 3] =
+    ["s3:CreateBucketSnapshot", "s3:DeleteBucketSnapshot", "s3:ListBucketVersions"];
+/// Clients send the name in a header, and disagree on the encoding of all but ASCII there.
+const NAME_RULE: &str = "A name has up to 128 characters: the letters A to Z in either case, digits, spaces and \
+    punctuation. It cannot have letters such as ü or é, or only digits.";
 /// Each snapshot brings its dialogs.
 const PER_PAGE: usize = 10;
 
 pub(super) async fn view(visit: &Visit, store: &BucketStore<'_>) -> Result<Value, Problem> {
-    let listing = store.client.bucket(Method::GET, "").header(SNAPSHOT, store.bucket);
-    let listed =
-        Box::pin(listing.bytes()).await.unless_denied()?.map(|it| parse(&it)).transpose()?;
-    let snapshots = listed.map(|root| {
-        let all = root.all("Buckets").flat_map(|it| it.children.iter().rev().map(snapshot));
-        ListPage::of(all.collect(), visit.query.text("snapshots"), PER_PAGE)
-    });
+    let listed = snapshots::list(&store.client, store.bucket).await?;
+    let snapshots = listed.map(|all| ListPage::of(all, visit.query.text("snapshots"), PER_PAGE));
+    let mut may = visit.may_each(&ACTIONS, &format!("arn:aws:s3:::{}", store.bucket)).await?;
+    may.insert("CreateBucket", visit.may("s3:CreateBucket", "arn:aws:s3:::*").await?);
     let inventories = store.read(INVENTORIES).await.unless_denied()?;
     let inventories =
         inventories.map(|root| Vec::from_iter(root.all("InventoryConfiguration").map(inventory)));
-    Ok(json!({ "snapshots": snapshots, "inventories": inventories }))
-}
-
-fn snapshot(listed: &Element) -> Value {
-    let text = listed.at("Name");
-    let (id, name) = text.split_once("; name=").unwrap_or((text, ""));
-    json!({ "id": id, "name": name, "created": listed.at("CreationDate") })
+    Ok(json!({ "snapshots": snapshots, "inventories": inventories, "may": may }))
 }
 
 fn inventory(config: &Element) -> Value {
@@ -51,7 +48,10 @@ pub(super) async fn take(visit: &Visit) -> Outcome {
         .client
         .bucket(Method::PUT, store.bucket)
         .header(SNAPSHOT, &format!("true; name={name}"));
-    Box::pin(call.send()).await.map_err(|problem| problem.at("name"))?;
+    Box::pin(call.send()).await.map_err(|problem| match &*problem.code {
+        "InvalidArgument" => Problem::invalid(NAME_RULE).at("name"),
+        _ => problem.at("name"),
+    })?;
     Ok(Reply::Back)
 }
 

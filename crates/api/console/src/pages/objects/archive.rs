@@ -19,7 +19,7 @@ use rawzip::time::UtcDateTime;
 
 use super::bulk::{self, SelectedItem};
 use super::listing::FolderWalk;
-use super::{content, names};
+use super::{content, names, snapshots};
 use crate::faces::FaceClient;
 use crate::problem::Problem;
 use crate::reply::Outcome;
@@ -35,6 +35,7 @@ const OMISSIONS: &str = "NOT-IN-THIS-ARCHIVE.txt";
 struct ArchivePlan {
     client: FaceClient,
     bucket: String,
+    snapshot: String,
     /// The key of each path in the archive.
     entries: BTreeMap<String, String>,
     _memory: Share,
@@ -100,7 +101,7 @@ async fn plan(visit: &Visit, items: &[SelectedItem], folder: &str) -> Result<Arc
             add(item.key.clone(), None);
             continue;
         }
-        let mut walk = FolderWalk::new(bucket, &item.key);
+        let mut walk = FolderWalk::new(visit, &item.key);
         while let Some(listed) = walk.next(&client).await? {
             let own = listed.into_iter().filter(|it| it.key != folder || it.size != Some(0));
             let bytes = own.map(|it| add(it.key, it.size)).max().unwrap_or_default();
@@ -116,12 +117,14 @@ async fn plan(visit: &Visit, items: &[SelectedItem], folder: &str) -> Result<Arc
     let nothing = || Problem::not_found("There are no objects here to download.");
     let first = entries.values().next().ok_or_else(nothing)?;
     // A user who may read nothing learns that now. Other failures concern one object.
-    if let Err(problem) = client.object(Method::HEAD, bucket, first)?.send().await
+    let snapshot = visit.query.text("snapshot").to_owned();
+    let head = snapshots::reading(client.object(Method::HEAD, bucket, first)?, &snapshot);
+    if let Err(problem) = head.send().await
         && problem.is_denied()
     {
         return Err(Problem::denied(format!("You may not read {}.", names::shown(first))));
     }
-    Ok(ArchivePlan { client, bucket: bucket.to_owned(), entries, _memory: memory })
+    Ok(ArchivePlan { client, bucket: bucket.to_owned(), snapshot, entries, _memory: memory })
 }
 
 /// Gives a key a path of its own. Of two keys with one path, that which needed no change keeps it.
@@ -151,7 +154,10 @@ async fn write(plan: ArchivePlan, sender: &mut mpsc::Sender<io::Result<Bytes>>) 
     let (pending, mut omissions) = (PendingBytes::default(), String::new());
     let mut archive = ZipArchiveWriter::new(pending.clone());
     for (path, key) in &plan.entries {
-        let get = async { plan.client.object(Method::GET, &plan.bucket, key)?.send().await };
+        let get = async {
+            let call = plan.client.object(Method::GET, &plan.bucket, key)?;
+            snapshots::reading(call, &plan.snapshot).send().await
+        };
         let (head, mut body) = match Box::pin(get).await {
             Ok(reply) => reply.into_parts(),
             Err(problem) if is_about_the_object(&problem) => {

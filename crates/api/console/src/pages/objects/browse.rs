@@ -1,100 +1,84 @@
-//! The list of a bucket's folders and objects.
+//! The list of the folders and objects in a bucket, or in one of its snapshots.
 
 use http::Method;
-use serde::Serialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::listing::{self, KeyRange, ListPosition, ListedEntry};
-use super::names;
-use crate::faces::FaceClient;
+use super::scan::{ListQuery, PAGE_ROWS, ScanProgress, ScanStep};
+use super::{listing, names, offers, snapshots};
 use crate::problem::{Problem, UnlessDenied as _};
 use crate::reply::{Link, Outcome, Reply};
 use crate::visit::Visit;
 
-const PAGE_KEYS: usize = 100;
-/// Old versions count towards a page of S3, but make no rows.
-const PAGE_VERSIONS: usize = 300;
-
-#[derive(Serialize)]
-struct ListRow {
-    name: String,
-    is_folder: bool,
-    is_deleted: bool,
-    #[serde(flatten)]
-    entry: ListedEntry,
-}
-
-#[derive(Serialize)]
-struct RowPage {
-    rows: Vec<ListRow>,
-    next: Option<String>,
-}
+/// The most listings before the page appears.
+const FIRST_LISTINGS: usize = 2;
+/// The most listings in each further step.
+const STEP_LISTINGS: usize = 5;
+/// The parameters that a search keeps.
+const VIEW: [&str; 4] = ["snapshot", "deleted", "sort", "order"];
 
 pub(super) fn link(bucket: &str, prefix: &str) -> Link {
     Link::to(["buckets", bucket]).with("prefix", prefix)
 }
 
 pub(super) async fn show(visit: &Visit) -> Outcome {
-    let (bucket, query) = (visit.path.text("bucket"), &visit.query);
-    // The search form sends the two halves of the prefix.
+    let bucket = visit.path.text("bucket");
+    let query = &visit.query;
+    let in_view = |link| VIEW.iter().fold(link, |link: Link, it| link.with(it, query.text(it)));
+    // A form would change the line breaks in a prefix, so the search form sends its folder encoded.
     if query.all("search").next().is_some() {
-        let prefix = names::decoded(query.text("folder"))? + query.text("search");
-        return Ok(Reply::Go(link(bucket, &prefix).with("deleted", query.text("deleted"))));
+        let folder = names::decoded(query.text("folder"))?;
+        return Ok(Reply::Go(
+            in_view(link(bucket, &folder)).with("find", query.text("search").trim()),
+        ));
     }
-    let (client, prefix) = (visit.client()?, query.text("prefix"));
-    let (folder, search) = names::split(prefix);
-    let after = ListPosition { key: query.text("after").to_owned(), ..ListPosition::default() };
-    let range = KeyRange { bucket, prefix, delimiter: "/", after: &after, max_keys: PAGE_KEYS };
-    let shows_deleted = query.is_checked("deleted");
-    let page = rows(&client, range, shows_deleted).await.unless_denied()?;
+    let client = visit.client()?;
+    let list = ListQuery::new(bucket, query);
+    let step = Box::pin(list.step(&client, ScanProgress::default(), FIRST_LISTINGS)).await;
+    let step = step.unless_denied()?;
+    let folder = names::split(query.text("prefix")).0;
+    // A user who may list only an inner folder reaches it by its name.
+    if step.is_none() && query.text("find").ends_with('/') {
+        return Ok(Reply::Go(in_view(link(bucket, &format!("{folder}{}", query.text("find"))))));
+    }
     let versioning = listing::versioning(&client, bucket).await?;
-    let data = json!({
-        "bucket": bucket,
-        "prefix": prefix,
-        "name": names::shown(names::split_name(folder).1.trim_end_matches('/')),
-        "endpoint": visit.endpoint_url(&visit.config.s3_endpoint),
-        "command_target": names::shell_word(&format!("s3://{bucket}/{folder}")),
-        "folder": folder,
-        "search": search,
-        "trail": names::trail(folder),
-        "after": after.key,
-        "deleted": if shows_deleted { "1" } else { "" },
-        "versioning": versioning,
-        "page": page,
-    });
+    let mut data = Box::pin(listing_data(visit, &list, step.as_ref())).await?;
+    data["snapshots"] = Box::pin(snapshots::summary(visit, &versioning)).await?;
+    data["versioning"] = versioning.into();
+    data["trail"] = names::trail(folder).into();
     Reply::page("objects/browse.html", data)
 }
 
-async fn rows(
-    client: &FaceClient,
-    range: KeyRange<'_>,
-    shows_deleted: bool,
-) -> Result<RowPage, Problem> {
-    let range = if shows_deleted { KeyRange { max_keys: PAGE_VERSIONS, ..range } } else { range };
-    let mut page = Box::pin(range.objects(client)).await?;
-    // The current keys are a subset, so their page reaches at least as far as the page of versions.
-    let current_folders = page.folders.clone();
-    if shows_deleted {
-        page = Box::pin(range.versions(client)).await?;
-        page.entries.retain(|entry| entry.is_latest);
-    }
-    let folder = names::split(range.prefix).0;
-    let row = |entry: ListedEntry, is_folder, is_deleted| {
-        let name = names::shown(entry.key.strip_prefix(folder).unwrap_or(&entry.key));
-        ListRow { name, is_folder, is_deleted, entry }
+/// The next step of a search or a sort, as the part of the page that the script merges.
+pub(super) async fn scan(visit: &Visit) -> Outcome {
+    let progress = ScanProgress {
+        after: names::decoded(visit.form.text("after"))?,
+        keys: visit.form.parsed("keys")?.unwrap_or(0),
+        matches: visit.form.parsed("matches")?.unwrap_or(0),
     };
-    let mut rows = Vec::new();
-    for key in page.folders {
-        let is_deleted = current_folders.binary_search(&key).is_err();
-        rows.push(row(ListedEntry { key, ..ListedEntry::default() }, true, is_deleted));
-    }
-    // The empty object that stands for this folder is no row of it.
-    let is_row = |entry: &ListedEntry| entry.key != folder || entry.size.is_some_and(|n| n > 0);
-    for entry in page.entries.into_iter().filter(is_row) {
-        let is_deleted = entry.is_marker();
-        rows.push(row(entry, false, is_deleted));
-    }
-    Ok(RowPage { rows, next: page.next.map(|next| next.key) })
+    let list = ListQuery::new(visit.path.text("bucket"), &visit.query);
+    let step = Box::pin(list.step(&visit.client()?, progress, STEP_LISTINGS)).await?;
+    Reply::page("objects/listing.html", Box::pin(listing_data(visit, &list, Some(&step))).await?)
+}
+
+async fn listing_data(
+    visit: &Visit,
+    list: &ListQuery<'_>,
+    step: Option<&ScanStep>,
+) -> Result<Value, Problem> {
+    let bucket = visit.path.text("bucket");
+    let (folder, beginning) = names::split(visit.query.text("prefix"));
+    Ok(json!({
+        "bucket": bucket,
+        "folder": folder,
+        "beginning": beginning,
+        "name": names::shown(names::split_name(folder).1.trim_end_matches('/')),
+        "endpoint": visit.endpoint_url(&visit.config.s3_endpoint),
+        "command_target": names::shell_word(&format!("s3://{bucket}/{folder}")),
+        "query": list,
+        "page": step,
+        "page_rows": PAGE_ROWS,
+        "may": offers::on(visit, bucket, &format!("{folder}*")).await?,
+    }))
 }
 
 pub(super) async fn create_folder(visit: &Visit) -> Outcome {

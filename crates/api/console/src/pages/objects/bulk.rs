@@ -12,7 +12,7 @@ use types::limits::LIST_PAGE_MAX_KEYS;
 use xml::EscapeStyle;
 
 use super::listing::{FolderWalk, KeyRange, ListPosition, ListedEntry};
-use super::names;
+use super::{names, snapshots};
 use crate::faces::FaceClient;
 use crate::problem::Problem;
 use crate::reply::{Outcome, Reply};
@@ -90,10 +90,10 @@ pub(super) async fn undelete(visit: &Visit) -> Outcome {
 
 /// Counts the current objects in the selected folders, as far as one step gets.
 pub(super) async fn measure(visit: &Visit) -> Outcome {
-    let (client, bucket) = (visit.client()?, visit.path.text("bucket"));
+    let client = visit.client()?;
     let (mut objects, mut bytes, mut is_partial) = (0, 0_u64, false);
     for folder in selection(visit)?.iter().filter(|item| item.is_folder) {
-        let mut walk = FolderWalk::new(bucket, &folder.key);
+        let mut walk = FolderWalk::new(visit, &folder.key);
         while !is_partial && let Some(entries) = walk.next(&client).await? {
             objects += entries.len();
             bytes += entries.iter().filter_map(|entry| entry.size).sum::<u64>();
@@ -104,6 +104,7 @@ pub(super) async fn measure(visit: &Visit) -> Outcome {
 }
 
 async fn run(visit: &Visit, change: BulkChange) -> Outcome {
+    snapshots::refuse(visit)?;
     let items = selection(visit)?;
     let report = Box::pin(step(visit, &items, change)).await?;
     if visit.wants_json() {
@@ -138,7 +139,7 @@ async fn step(
             continue;
         }
         let (after, max_keys) = (&report.after, LIST_PAGE_MAX_KEYS - targets.len());
-        let range = KeyRange { bucket, prefix: key, delimiter: "", after, max_keys };
+        let range = KeyRange { bucket, snapshot: "", prefix: key, delimiter: "", after, max_keys };
         let page = match change {
             BulkChange::Delete => range.objects(&client).await?,
             _ if *is_folder => range.versions(&client).await?,

@@ -6,7 +6,7 @@ use time::macros::format_description;
 use types::percent;
 use xml::Element;
 
-use super::{NamedObject, details};
+use super::{NamedObject, details, snapshots};
 use crate::faces::{FaceCall, s3_path};
 use crate::fields::Fields;
 use crate::pages::buckets::stored::parse;
@@ -16,6 +16,7 @@ use crate::reply::{Outcome, Reply};
 use crate::visit::Visit;
 
 pub(super) async fn delete(visit: &Visit) -> Outcome {
+    snapshots::refuse(visit)?;
     let object = NamedObject { version: "", ..NamedObject::of(visit)? };
     object.call(Method::DELETE)?.send().await?;
     Ok(Reply::Go(object.folder_link()))

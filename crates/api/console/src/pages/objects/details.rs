@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use types::percent;
 
 use super::listing::{self, KeyRange, ListPosition, ListedPage};
-use super::{NamedObject, content, header_text, modified_ms, names};
+use super::{NamedObject, content, header_text, modified_ms, names, offers, snapshots};
 use crate::faces::s3_path;
 use crate::pages::buckets::stored::{parse, unless_unset};
 use crate::pages::tags;
@@ -41,11 +41,11 @@ pub(super) async fn show(visit: &Visit) -> Outcome {
 
 /// The link is signed with the login's key, so it ends with the login at the latest, as in the console of AWS.
 pub(super) async fn share(visit: &Visit) -> Outcome {
+    snapshots::refuse(visit)?;
     let (object, login, now) = (NamedObject::of(visit)?, visit.login()?, visit.now());
     let asked = visit.form.parsed::<u32>("seconds")?.filter(|seconds| *seconds > 0);
     let asked = asked.ok_or_else(|| Problem::invalid("Choose a duration.").at("seconds"))?;
-    let left = login.who.expires_at.0.saturating_sub(now.0) / 1000;
-    let seconds = u32::try_from(left).unwrap_or(u32::MAX).min(asked);
+    let seconds = u32::try_from(login_seconds_left(visit)?).unwrap_or(u32::MAX).min(asked);
     if object.key.split('/').any(|segment| [".", ".."].contains(&segment)) {
         return Err(Problem::invalid("Browsers cannot open a key with “.” or “..” as a folder."));
     }
@@ -67,13 +67,20 @@ pub(super) async fn share(visit: &Visit) -> Outcome {
     Box::pin(page(visit, json!({ "url": format!("{base}?{signed}"), "until": until }))).await
 }
 
+fn login_seconds_left(visit: &Visit) -> Result<u64, Problem> {
+    Ok(visit.login()?.who.expires_at.0.saturating_sub(visit.now().0) / 1000)
+}
+
 async fn page(visit: &Visit, shared: Value) -> Outcome {
     let object = NamedObject::of(visit)?;
-    let NamedObject { client, bucket, key, version } = &object;
-    let head = object.call(Method::HEAD)?.header("x-amz-checksum-mode", "ENABLED").send().await;
+    let NamedObject { client, bucket, key, version, snapshot } = &object;
+    let head = object.head_with_tags()?.header("x-amz-checksum-mode", "ENABLED").send().await;
     let head = head.map(|reply| reply.into_parts().0.headers);
     let older = visit.query.text("older");
-    let versions = Box::pin(versions(&object, older)).await.unless_denied()?;
+    let versions = match *snapshot {
+        "" => Box::pin(versions(&object, older)).await.unless_denied()?,
+        _ => None,
+    };
     let is_listed = versions.as_ref().is_some_and(|page| !page.entries.is_empty());
     let state = match &head {
         Ok(_) => "Readable",
@@ -94,17 +101,24 @@ async fn page(visit: &Visit, shared: Value) -> Outcome {
     let lock = client.bucket(Method::GET, bucket).flag("object-lock").bytes();
     let has_lock = unless_unset(Box::pin(lock).await).unless_denied()?.flatten().is_some();
     let (folder, name) = names::split_name(key);
+    let versioning = Box::pin(listing::versioning(client, bucket)).await?;
     let data = json!({
         "bucket": bucket,
         "key": key,
         "name": names::shown(name),
+        "folder": folder,
+        "icon": names::icon(name),
         "trail": names::trail(folder),
         "command_target": names::shell_word(&format!("s3://{bucket}/{key}")),
         "endpoint": visit.endpoint_url(&visit.config.s3_endpoint),
         "chosen": version,
         "state": state,
         "object": found,
-        "versioning": Box::pin(listing::versioning(client, bucket)).await?,
+        "snapshot": snapshot,
+        "snapshots": Box::pin(snapshots::summary(visit, &versioning)).await?,
+        "versioning": versioning,
+        "may": Box::pin(offers::on(visit, bucket, key)).await?,
+        "login_seconds": login_seconds_left(visit)?,
         "has_lock": has_lock,
         "older": older,
         "versions": versions.as_ref().map(|page| &page.entries),
@@ -119,8 +133,20 @@ pub(super) async fn versions(object: &NamedObject<'_>, after: &str) -> Result<Li
     let key = if after.is_empty() { "" } else { object.key };
     let after = &ListPosition { key: key.to_owned(), version: after.to_owned() };
     let (bucket, prefix) = (object.bucket, object.key);
-    let range = KeyRange { bucket, prefix, delimiter: "", after, max_keys: PAGE_VERSIONS };
+    let range =
+        KeyRange { bucket, snapshot: "", prefix, delimiter: "", after, max_keys: PAGE_VERSIONS };
     Ok(range.versions(&object.client).await?.only(object.key))
+}
+
+/// Null if the visitor may not read them.
+async fn read_tags(object: &NamedObject<'_>, headers: &HeaderMap) -> Result<Value, Problem> {
+    if !object.snapshot.is_empty() {
+        let text = header_text(headers, "x-amz-tagging").unwrap_or_default();
+        return Ok(json!(form_urlencoded::parse(text.as_bytes()).collect::<BTreeMap<_, _>>()));
+    }
+    let tagging = object.call(Method::GET)?.flag("tagging").bytes().await;
+    let tagging = tagging.unless_denied()?.as_deref().map(parse).transpose()?;
+    Ok(json!(tagging.as_ref().map(tags::of)))
 }
 
 async fn describe(object: &NamedObject<'_>, headers: &HeaderMap) -> Result<Value, Problem> {
@@ -132,8 +158,6 @@ async fn describe(object: &NamedObject<'_>, headers: &HeaderMap) -> Result<Value
         None if size > 0 => Box::pin(content::text(object, size)).await?,
         _ => None,
     };
-    let tagging = Box::pin(object.call(Method::GET)?.flag("tagging").bytes()).await;
-    let tagging = tagging.unless_denied()?.as_deref().map(parse).transpose()?;
     let facts = FACTS.iter().filter_map(|(name, label)| Some((label, lossy(headers.get(*name)?))));
     let metadata = headers.iter().filter_map(|(name, value)| {
         Some((name.as_str().strip_prefix("x-amz-meta-")?, lossy(value)))
@@ -146,7 +170,7 @@ async fn describe(object: &NamedObject<'_>, headers: &HeaderMap) -> Result<Value
         "expiry": text("x-amz-expiration").and_then(|rule| rule.split('"').nth(1)),
         "facts": facts.collect::<Vec<_>>(),
         "metadata": metadata.collect::<BTreeMap<_, _>>(),
-        "tags": tagging.as_ref().map(tags::of),
+        "tags": Box::pin(read_tags(object, headers)).await?,
         "lock_mode": text("x-amz-object-lock-mode"),
         "lock_until": text("x-amz-object-lock-retain-until-date"),
         "has_hold": text("x-amz-object-lock-legal-hold") == Some("ON"),

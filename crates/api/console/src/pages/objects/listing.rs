@@ -6,13 +6,17 @@ use serde::{Deserialize, Deserializer, Serialize};
 use types::limits::LIST_PAGE_MAX_KEYS;
 use types::percent;
 
+use super::snapshots;
 use crate::faces::{FaceCall, FaceClient};
 use crate::problem::{Problem, UnlessDenied as _};
+use crate::visit::Visit;
 
 /// The keys to list.
 #[derive(Clone, Copy)]
 pub(super) struct KeyRange<'a> {
     pub(super) bucket: &'a str,
+    /// Empty for the bucket as it is now. A snapshot lists no versions.
+    pub(super) snapshot: &'a str,
     pub(super) prefix: &'a str,
     /// A slash to fold keys into folders, or else empty.
     pub(super) delimiter: &'a str,
@@ -97,8 +101,7 @@ impl KeyRange<'_> {
     }
 
     fn call(self, client: &FaceClient) -> FaceCall<'_> {
-        client
-            .bucket(Method::GET, self.bucket)
+        snapshots::reading(client.bucket(Method::GET, self.bucket), self.snapshot)
             .query("encoding-type", "url")
             .query("prefix", self.prefix)
             .query("delimiter", self.delimiter)
@@ -135,16 +138,23 @@ impl From<ListDocument> for ListedPage {
     }
 }
 
-/// All current objects under a prefix, a page at a time.
+/// All objects under a prefix, in the bucket or snapshot of a URL, a page at a time.
 pub(super) struct FolderWalk<'a> {
     bucket: &'a str,
+    snapshot: &'a str,
     prefix: &'a str,
     next: Option<ListPosition>,
 }
 
 impl<'a> FolderWalk<'a> {
-    pub(super) fn new(bucket: &'a str, prefix: &'a str) -> Self {
-        Self { bucket, prefix, next: Some(ListPosition::default()) }
+    pub(super) fn new(visit: &'a Visit, prefix: &'a str) -> Self {
+        let bucket = visit.path.text("bucket");
+        Self {
+            bucket,
+            snapshot: visit.query.text("snapshot"),
+            prefix,
+            next: Some(ListPosition::default()),
+        }
     }
 
     pub(super) async fn next(
@@ -152,8 +162,9 @@ impl<'a> FolderWalk<'a> {
         client: &FaceClient,
     ) -> Result<Option<Vec<ListedEntry>>, Problem> {
         let Some(after) = self.next.take() else { return Ok(None) };
-        let (bucket, prefix, max_keys) = (self.bucket, self.prefix, LIST_PAGE_MAX_KEYS);
-        let range = KeyRange { bucket, prefix, delimiter: "", after: &after, max_keys };
+        let Self { bucket, snapshot, prefix, .. } = *self;
+        let max_keys = LIST_PAGE_MAX_KEYS;
+        let range = KeyRange { bucket, snapshot, prefix, delimiter: "", after: &after, max_keys };
         let page = Box::pin(range.objects(client)).await?;
         self.next = page.next;
         Ok(Some(page.entries))

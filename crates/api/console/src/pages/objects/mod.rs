@@ -1,13 +1,17 @@
-//! The objects of a bucket: the list, the page of one object, uploads and downloads.
+//! The objects of a bucket: the list, the page of one object, uploads, downloads and copies.
 
 mod archive;
 mod browse;
 mod bulk;
 mod changes;
 mod content;
+mod copying;
 mod details;
 mod listing;
 mod names;
+mod offers;
+mod scan;
+pub(super) mod snapshots;
 mod upload;
 
 use http::header::AsHeaderName;
@@ -26,6 +30,7 @@ use crate::visit::Visit;
 /// The forms without a notice answer a script, or with a file or a page of their own.
 const LIST: &[FormAction] = actions! {
     "CreateFolder" "The folder was created." browse::create_folder;
+    "ScanObjects" "" browse::scan;
     "MeasureFolders" "" bulk::measure;
     "DeleteObjects" "The selection was deleted." bulk::delete;
     "UndeleteObjects" "The object is back." bulk::undelete;
@@ -33,6 +38,11 @@ const LIST: &[FormAction] = actions! {
     "BeginUpload" "" upload::begin;
     "FinishUpload" "" upload::finish;
     "CancelUpload" "" upload::cancel;
+    "ListTargetBuckets" "" copying::targets::buckets;
+    "ListTargetFolders" "" copying::targets::folders;
+    "PlanCopies" "" copying::plan::next;
+    "CopyOneObject" "The object was copied to this place." copying::transfer::copy;
+    "MoveOneObject" "The object was moved to this place." copying::transfer::relocate;
 };
 
 const DETAILS: &[FormAction] = actions! {
@@ -73,11 +83,19 @@ pub(super) static SECTION: MenuSection = MenuSection {
     ],
     files: embed![
         "templates/objects/browse.html",
+        "templates/objects/copying.html",
         "templates/objects/details.html",
         "templates/objects/dialogs.html",
+        "templates/objects/listing.html",
+        "templates/objects/parts.html",
         "templates/objects/versions.html",
+        "assets/copies.js",
+        "assets/copying.js",
+        "assets/destination.js",
         "assets/objects.css",
+        "assets/outcome.js",
         "assets/requests.js",
+        "assets/scan.js",
         "assets/selection.js",
         "assets/transfer.js",
         "assets/uploads.js",
@@ -91,16 +109,29 @@ struct NamedObject<'a> {
     key: &'a str,
     /// Empty for the current version.
     version: &'a str,
+    /// Empty outside a snapshot.
+    snapshot: &'a str,
 }
 
 impl<'a> NamedObject<'a> {
     fn of(visit: &'a Visit) -> Result<Self, Problem> {
-        let (key, version) = (visit.query.text("key"), visit.query.text("version"));
-        Ok(Self { client: visit.client()?, bucket: visit.path.text("bucket"), key, version })
+        let query = &visit.query;
+        let current = Self::current(visit, visit.path.text("bucket"), query.text("key"))?;
+        Ok(Self { version: query.text("version"), snapshot: query.text("snapshot"), ..current })
+    }
+
+    fn current(visit: &Visit, bucket: &'a str, key: &'a str) -> Result<Self, Problem> {
+        Ok(Self { client: visit.client()?, bucket, key, version: "", snapshot: "" })
     }
 
     fn call(&self, method: Method) -> Result<FaceCall<'_>, Problem> {
-        Ok(self.client.object(method, self.bucket, self.key)?.query("versionId", self.version))
+        let call = self.client.object(method, self.bucket, self.key)?;
+        Ok(snapshots::reading(call.query("versionId", self.version), self.snapshot))
+    }
+
+    /// The reply has the tags in `x-amz-tagging`, if the visitor may read them. No other request reads tags in a snapshot.
+    fn head_with_tags(&self) -> Result<FaceCall<'_>, Problem> {
+        Ok(self.call(Method::HEAD)?.header("x-amz-tagging-directive", "ACCESS"))
     }
 
     /// The page of the current version.

@@ -5,6 +5,32 @@ use types::percent;
 
 use crate::problem::Problem;
 
+/// The icons of files, with their extensions.
+const ICONS: [(&str, &str); 7] = [
+    ("image", "avif bmp gif heic ico jpeg jpg png psd svg tif tiff webp"),
+    ("video", "avi m4v mkv mov mp4 mpeg mpg webm"),
+    ("sound", "aac flac m4a mp3 ogg opus wav"),
+    ("document", "doc docx epub log md odp odt pdf ppt pptx rtf txt"),
+    ("table", "arrow avro csv db ods orc parquet sqlite tsv xls xlsx"),
+    ("archive", "7z bz2 deb gz iso jar rar rpm tar tgz xz zip zst"),
+    ("code", "c cpp css go html ipynb java js json jsonl py rs sh sql toml ts xml yaml yml"),
+];
+
+/// The icon for a file's name.
+pub(super) fn icon(name: &str) -> &'static str {
+    let extension = name.rsplit_once('.').unwrap_or_default().1;
+    let has_it = |list: &str| list.split(' ').any(|own| own.eq_ignore_ascii_case(extension));
+    ICONS.iter().find(|(_, list)| has_it(list)).map_or("file", |(icon, _)| icon)
+}
+
+/// A text for a comparison that ignores case. Each letter folds alone, so a part of a name folds as it does in the whole.
+pub(super) fn folded(text: &str) -> String {
+    if text.is_ascii() {
+        return text.to_ascii_lowercase();
+    }
+    text.chars().flat_map(char::to_uppercase).flat_map(char::to_lowercase).collect()
+}
+
 /// Splits a key after its last slash.
 pub(super) fn split(key: &str) -> (&str, &str) {
     key.split_at(key.rfind('/').map_or(0, |slash| slash + 1))
@@ -79,6 +105,15 @@ mod tests {
         assert_eq!(["a/b/", "a//", "/"].map(split_name), [("a/", "b/"), ("a/", "/"), ("", "/")]);
         let expected = json!([{ "name": "“”", "prefix": "/" }, { "name": "..", "prefix": "/../" }]);
         assert_eq!(json!(trail("/../")), expected);
+    }
+
+    #[test]
+    fn case_decides_neither_icons_nor_matches() {
+        assert_eq!(
+            ["a.JPG", "a.tar.gz", "png", "a."].map(icon),
+            ["image", "archive", "file", "file"]
+        );
+        assert_eq!(["Straße", "ΟΔΟΣ"].map(folded), ["STRASSE", "οδος"].map(folded));
     }
 
     #[test]

@@ -58,23 +58,31 @@ pub(super) async fn begin(visit: &Visit) -> Outcome {
         let message = "An object with this name exists.";
         return Err(Problem::new(StatusCode::PRECONDITION_FAILED, "PreconditionFailed", message));
     }
-    let call = client.object(Method::POST, bucket, &key)?.flag("uploads");
-    let call = call.header("x-amz-checksum-algorithm", "CRC32");
-    let call = call.header("x-amz-checksum-type", "FULL_OBJECT");
-    let begun: BegunUpload = typed(call, visit.form.optional("type")).xml().await?;
-    Reply::json(&json!({ "upload": begun.upload_id }))
+    let call = typed(client.object(Method::POST, bucket, &key)?, visit.form.optional("type"));
+    Reply::json(&json!({ "upload": create(call).await? }))
+}
+
+/// Makes a POST to an object a CreateMultipartUpload, and returns the upload's id.
+pub(super) async fn create(call: FaceCall<'_>) -> Result<String, Problem> {
+    let call = call.flag("uploads").header("x-amz-checksum-algorithm", "CRC32");
+    let begun: BegunUpload = call.header("x-amz-checksum-type", "FULL_OBJECT").xml().await?;
+    Ok(begun.upload_id)
 }
 
 /// The field `etags` has the parts' ETags in order, with spaces between them.
 pub(super) async fn finish(visit: &Visit) -> Outcome {
     let (client, (bucket, key), form) = (visit.client()?, target(visit)?, &visit.form);
-    let etags = (1..=usize::from(types::limits::PART_NUMBER_MAX) + 1)
-        .zip(form.required("etags")?.split(' '));
-    let part = etags.map(|(part_number, e_tag)| UploadedPart { part_number, e_tag }).collect();
     let call =
         client.object(Method::POST, bucket, &key)?.query("uploadId", form.required("upload")?);
-    guarded(call, form).document(&CompleteMultipartUpload { part })?.confirm().await?;
+    completing(guarded(call, form), form.required("etags")?)?.confirm().await?;
     Reply::json(&json!({}))
+}
+
+/// Gives a CompleteMultipartUpload its list of parts.
+pub(super) fn completing<'a>(call: FaceCall<'a>, etags: &str) -> Result<FaceCall<'a>, Problem> {
+    let etags = (1..=usize::from(types::limits::PART_NUMBER_MAX) + 1).zip(etags.split(' '));
+    let part = etags.map(|(part_number, e_tag)| UploadedPart { part_number, e_tag }).collect();
+    call.document(&CompleteMultipartUpload { part })
 }
 
 pub(super) async fn cancel(visit: &Visit) -> Outcome {

@@ -174,6 +174,22 @@ def create_tables() -> None:
         tables.put_item(TableName="orders", Item=item)
 
 
+def copy_tables() -> None:
+    tables = client("dynamodb")
+    tables.update_continuous_backups(TableName="orders", PointInTimeRecoverySpecification={"PointInTimeRecoveryEnabled": True})
+    arn = tables.describe_table(TableName="orders")["Table"]["TableArn"]
+    tables.create_backup(TableName="orders", BackupName="before-the-winter-sale")
+    tables.export_table_to_point_in_time(TableArn=arn, S3Bucket="logs", S3Prefix="tables")
+    places = {
+        "TableName": "places",
+        "KeySchema": [{"AttributeName": "place", "KeyType": "HASH"}],
+        "AttributeDefinitions": [{"AttributeName": "place", "AttributeType": "S"}],
+        "BillingMode": "PAY_PER_REQUEST",
+    }
+    source = {"S3Bucket": "photos", "S3KeyPrefix": f"{FOLDER}locations.csv"}
+    tables.import_table(S3BucketSource=source, InputFormat="CSV", TableCreationParameters=places)
+
+
 def create_queues() -> None:
     sqs, account = client("sqs"), client("sts").get_caller_identity()["Account"]
     arn = f"arn:aws:sqs:us-east-1:{account}"
@@ -247,6 +263,8 @@ def fill() -> tuple[Identity, Identity]:
     create_buckets()
     create_feeds()
     put_objects()
+    admin("POST", "/v1/buckets/photos/snapshots", {"name": "before-cleanup"})
     create_tables()
+    copy_tables()
     create_queues()
     return create_users(), create_tenants()

@@ -111,6 +111,10 @@ class Lists(ObjectCase):
         )
         self.assertEqual(
             names(self.console.get(self.path, folder="logs/", search="12")),
+            ["012", "112", *(f"12{digit}" for digit in range(10))],
+        )
+        self.assertEqual(
+            names(self.console.get(self.path, prefix="logs/12")),
             [f"12{digit}" for digit in range(10)],
         )
         self.assertEqual(
@@ -374,6 +378,8 @@ class Transfers(ObjectCase):
                 .text
             )
             self.assertIn("X-Amz-Expires=900&", url)
+            dialog = self.console.get(page).form("ShareObject")
+            self.assertEqual((dialog.values()["seconds"], dialog.all("time")), (["3600"], []))
             self.assertEqual(exchange("GET", url, {}).body, body)
 
 

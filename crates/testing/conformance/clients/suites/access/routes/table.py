@@ -226,10 +226,13 @@ QUEUES = [
 ]
 
 IN_FOLDER = "POST /buckets/$bucket"
+IN_SNAPSHOT = "snapshot=$snapshot"
+TO_COPY = {"from": "doc", "to": "copy"}
 ON_OBJECT = "POST /buckets/$bucket/object?key=doc"
 ON_LOCKED = "POST /buckets/$locked/object?key=doc"
 ON_BUCKET = "POST /buckets/$bucket/settings"
 ON_TABLE = "POST /tables/$table/settings"
+ON_BACKUPS = "POST /tables/-/backups"
 ON_QUEUE = "POST /queues/queue?name=$queue_name"
 ITEM = '/tables/$table/item?key={"id":{"S":"one"}}'
 UPLOAD = "PUT /buckets/$bucket/upload?key=big&crc32=" + quote(base64.b64encode(zlib.crc32(b"sent").to_bytes(4)).decode())
@@ -243,6 +246,15 @@ CONSOLE = [
     Route("DownloadSelection", READS, "s3:GetObject", Console(IN_FOLDER, object="doc")),
     Route("MeasureFolders", READS, "s3:ListBucket", Console(IN_FOLDER, folder="dir/"), shows='"objects":1'),
     Route("ShareObject", READS, "s3:GetObject", SharedLink()),
+    Route("ScanObjects", READS, "s3:ListBucket", Console(IN_FOLDER + "?find=key")),
+    Route("ListTargetFolders", READS, "s3:ListBucket", Console(IN_FOLDER), shows="dir/"),
+    Route("PlanCopies", READS, "s3:ListBucket", Console(IN_FOLDER, folder="dir/", name="other")),
+    Route("CopyOneObject", GROWS, "s3:GetObject s3:PutObject", Console(IN_FOLDER, **TO_COPY)),
+    Route("CopyOneObject of a snapshot", GROWS, "s3:GetObjectVersion s3:PutObject", Console(f"{IN_FOLDER}?{IN_SNAPSHOT}", **TO_COPY)),
+    # A Deny of the delete leaves the copy, which test_object_copies.py of the console checks.
+    Route("MoveOneObject", GROWS, "s3:GetObject s3:PutObject", Console(IN_FOLDER, **TO_COPY), "s3:GetObject s3:PutObject s3:DeleteObject"),
+    Route("Objects of a snapshot", READS, "s3:ListBucketVersions", Console(f"GET /buckets/$bucket?prefix=dir/&{IN_SNAPSHOT}"), shows="canarykey"),
+    Route("Download of a snapshot", READS, "s3:GetObjectVersion", Console(f"GET /buckets/$bucket/download?key=doc&{IN_SNAPSHOT}")),
     Route("CreateFolder", ALTERS, "s3:PutObject", Console(IN_FOLDER, name="made")),
     Route("Upload", GROWS, "s3:PutObject", Console(UPLOAD)),
     Route("Upload of a part", GROWS, "s3:PutObject", Console(UPLOAD + "&upload=$upload&part=2")),
@@ -270,8 +282,11 @@ CONSOLE = [
     Route("SaveItem", GROWS, "dynamodb:UpdateItem+dynamodb:PutItem", ItemEditor(f"POST {ITEM}", item='{"id": "one", "note": "longer than it was before"}'), "dynamodb:UpdateItem"),
     Route("DeleteItem", ALTERS, "dynamodb:DeleteItem", ItemEditor(f"POST {ITEM}")),
     Route("CreateTableBackup", GROWS, "dynamodb:CreateBackup", Console(ON_TABLE, name="second")),
-    Route("DeleteTableBackup", ALTERS, "dynamodb:DeleteBackup", Console(ON_TABLE, arn="$backup")),
-    Route("RestoreTableBackup", GROWS, FROM_BACKUP, Console(ON_TABLE, arn="$backup", target="copy")),
+    Route("DeleteTableBackup", ALTERS, "dynamodb:DeleteBackup", Console(ON_BACKUPS, arn="$backup")),
+    Route("RestoreTableBackup", GROWS, FROM_BACKUP, Console(ON_BACKUPS, arn="$backup", target="copy")),
+    Route("BackUpChosenTable", GROWS, "dynamodb:CreateBackup", Console(ON_BACKUPS, table="$table", name="second")),
+    Route("ExportTable", GROWS, "dynamodb:ExportTableToPointInTime s3:PutObject", Console("POST /tables/-/exports", table="$logged", bucket="$empty")),
+    Route("ImportTable", GROWS, "dynamodb:ImportTable s3:GetObject s3:ListBucket", Console("POST /tables/-/import", bucket="$bucket", format="commas", name="copy", partition="id")),
     Route("RestoreTableToTime", GROWS, TO_TIME, Console("POST /tables/$logged/settings", target="copy")),
     Route("DeleteTable", ALTERS, "dynamodb:DeleteTable", Console(ON_TABLE, confirm="$table")),
     Route("SendQueueMessage", GROWS, "sqs:SendMessage", Console(ON_QUEUE, body="sent")),

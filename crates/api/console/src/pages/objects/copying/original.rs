@@ -1,0 +1,99 @@
+//! The source of a copy as HeadObject describes it, and the headers that give its properties to the copy.
+
+use http::{HeaderMap, Method, StatusCode};
+
+use crate::pages::buckets::stored::fingerprint;
+use crate::pages::objects::{NamedObject, header_text};
+use crate::problem::{Problem, UnlessDenied as _};
+
+/// CopyObject takes these from its request, and never from its source.
+const STORAGE: [&str; 5] = [
+    "x-amz-server-side-encryption",
+    "x-amz-server-side-encryption-aws-kms-key-id",
+    "x-amz-server-side-encryption-bucket-key-enabled",
+    "x-amz-storage-class",
+    "x-amz-website-redirect-location",
+];
+/// With the user's metadata, CopyObject keeps these by itself.
+const CONTENT: [&str; 7] = [
+    "cache-control",
+    "content-disposition",
+    "content-encoding",
+    "content-language",
+    "content-type",
+    "expires",
+    "x-amz-tagging",
+];
+
+pub(super) struct Original {
+    headers: HeaderMap,
+    pub(super) size: u64,
+    pub(super) etag: String,
+    pub(super) modified: String,
+}
+
+impl Original {
+    pub(super) async fn read(object: &NamedObject<'_>) -> Result<Self, Problem> {
+        let reply = Box::pin(object.head_with_tags()?.send()).await.map_err(explain)?;
+        let headers = reply.into_parts().0.headers;
+        let lacking = || Problem::internal("HeadObject gave no size, ETag or date");
+        let text = |name: &str| header_text(&headers, name).map(str::to_owned).ok_or_else(lacking);
+        Ok(Self {
+            size: text("content-length")?.parse().map_err(Problem::internal)?,
+            etag: text("etag")?,
+            modified: text("last-modified")?,
+            headers,
+        })
+    }
+
+    /// Empty in a bucket without versions.
+    pub(super) fn version(&self) -> &str {
+        header_text(&self.headers, "x-amz-version-id").unwrap_or_default()
+    }
+
+    /// Changes with the bytes, and with any property that a copy keeps.
+    pub(super) fn fingerprint(&self) -> String {
+        let Self { etag, modified, .. } = self;
+        let mut properties: Vec<_> =
+            self.all_headers().iter().map(|header| format!("{header:?}")).collect();
+        properties.sort_unstable();
+        fingerprint(&format!("{etag} {modified} {} {properties:?}", self.version()))
+    }
+
+    /// The headers for CopyObject.
+    pub(super) fn storage_headers(&self) -> HeaderMap {
+        self.headers_where(|name| STORAGE.contains(&name))
+    }
+
+    /// The headers for PutObject and CreateMultipartUpload.
+    pub(super) fn all_headers(&self) -> HeaderMap {
+        self.headers_where(|name| {
+            STORAGE.contains(&name) || CONTENT.contains(&name) || name.starts_with("x-amz-meta-")
+        })
+    }
+
+    fn headers_where(&self, is_kept: impl Fn(&str) -> bool) -> HeaderMap {
+        let kept = self.headers.iter().filter(|(name, _)| is_kept(name.as_str()));
+        kept.map(|(name, value)| (name.clone(), value.clone())).collect()
+    }
+}
+
+/// HeadObject hides the tags from a caller who may not read them, and a copy in parts would then drop them in silence.
+pub(super) async fn require_readable_tags(object: &NamedObject<'_>) -> Result<(), Problem> {
+    let reply = Box::pin(object.call(Method::GET)?.flag("tagging").bytes()).await;
+    let message = "You may not read its tags, so a copy could lose them.";
+    reply.unless_denied()?.map(drop).ok_or_else(|| Problem::denied(message))
+}
+
+/// The reply to HEAD has no message.
+fn explain(problem: Problem) -> Problem {
+    let message = match problem.status {
+        StatusCode::NOT_FOUND => "It is no longer there.",
+        StatusCode::FORBIDDEN => "You may not read it.",
+        StatusCode::BAD_REQUEST => {
+            "The console cannot read it. An object with its owner's key (SSE-C) needs a client that has the key."
+        }
+        _ => return problem,
+    };
+    Problem { message: message.to_owned(), ..problem }
+}

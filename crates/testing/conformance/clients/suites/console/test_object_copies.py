@@ -1,0 +1,229 @@
+"""The guards of copies, moves and restores, the pages of snapshots, and what a visitor is offered.
+
+`UC_LARGE_BYTES=5368709121` gives the test of parts an object that S3 cannot copy in one request.
+"""
+
+import hashlib
+import os
+import re
+from typing import Any
+
+from harness.console.harness import Page, Visitor, admin, allow, data, link, main, new_user, unique
+from suites.console.object_tools import destroy_versions, keep_versions, newest_snapshot, put_many
+from suites.console.test_objects import ODD_KEYS, ObjectCase, encoded, names
+
+MIB = 1 << 20
+LARGE_BYTES = int(os.environ.get("UC_LARGE_BYTES", str(64 * MIB + 3)))
+PROPERTIES = {
+    "ContentType": "text/x-own",
+    "CacheControl": "max-age=5",
+    "ContentDisposition": "inline",
+    "ContentLanguage": "de",
+    "Metadata": {"camera": "old"},
+    "ServerSideEncryption": "aws:kms",
+    "SSEKMSKeyId": "one",
+    "StorageClass": "STANDARD_IA",
+}
+TAGGING, TAGS = "kind=a%20b%2B", [{"Key": "kind", "Value": "a b+"}]
+
+
+def setUpModule() -> None:
+    admin("POST", "/v1/kms/keys/one", {})
+
+
+class CopyCase(ObjectCase):
+    def transfer(self, action: str, source: str, target: str, who: Visitor | None = None, **more: str) -> Page:
+        return self.act(action, who, **{"from": encoded(source), "to": encoded(target)}, **more)
+
+    def move(self, source: str, target: str, who: Visitor | None = None, **more: str) -> Page:
+        return self.transfer("MoveOneObject", source, target, who, **more)
+
+    def send_parts(self, action: str, source: str, target: str, begun: dict[str, Any]) -> dict[str, str]:
+        """Returns the fields that complete the copy."""
+        state = {"upload": begun["upload"], "seen": begun["seen"]}
+        parts = [self.transfer(action, source, target, part=str(index + 1), **state) for index in range(begun["parts"])]
+        return state | {"etags": " ".join(part.json()["etag"] for part in parts)}
+
+    def assert_has_properties(self, key: str, bucket: str | None = None) -> None:
+        place = {"Bucket": bucket or self.bucket, "Key": key}
+        head = self.s3.head_object(**place)
+        self.assertEqual({name: head.get(name) for name in PROPERTIES}, PROPERTIES)
+        self.assertEqual(self.s3.get_object_tagging(**place)["TagSet"], TAGS)
+
+    def user(self, *actions: str, keys: str = "*") -> Visitor:
+        arn = f"arn:aws:s3:::{self.bucket}"
+        return Visitor(new_user(unique("user"), allow("s3:ListBucket", arn), allow(list(actions), f"{arn}/{keys}")))
+
+
+class Moves(CopyCase):
+    def test_a_move_keeps_the_properties(self) -> None:
+        other = unique()
+        self.s3.create_bucket(Bucket=other)
+        self.put("a", b"body", Tagging=TAGGING, **PROPERTIES)
+        self.assertEqual(self.move("a", "b", to_bucket=other).json(), {"state": "Done", "size": 4})
+        self.assertEqual((self.keys(), self.s3.get_object(Bucket=other, Key="b")["Body"].read()), ([], b"body"))
+        self.assert_has_properties("b", other)
+
+    def test_every_key_can_be_moved(self) -> None:
+        self.fill([f"in/{key}" for key in [*ODD_KEYS, "x?versionId=null"]])
+        for pair in self.act("PlanCopies", folder="in/", name="out").json()["pairs"]:
+            self.assertEqual(self.move(pair["from"], pair["to"]).status, 200, pair)
+        self.assertEqual({key: self.read(key) for key in self.keys()}, {f"out/{key}": f"in/{key}".encode() for key in [*ODD_KEYS, "x?versionId=null"]})
+
+    def test_only_the_object_that_the_user_was_asked_about_is_replaced(self) -> None:
+        self.put("a", b"source")
+        first = self.put("b", b"first")["ETag"]
+        self.assertEqual(self.move("a", "b").json(), {"state": "Exists", "etag": first})
+        second = self.put("b", b"second")["ETag"]
+        self.assertEqual(self.move("a", "b", replace=first).json(), {"state": "Exists", "etag": second})
+        self.assertEqual((self.read("a"), self.read("b")), (b"source", b"second"))
+        self.move("a", "b", replace=second)
+        self.assertEqual((self.keys(), self.read("b")), (["b"], b"source"))
+
+    def test_a_target_that_cannot_be_read_is_kept(self) -> None:
+        self.put("a", b"source")
+        key = {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": "k" * 32}
+        self.put("sealed", b"secret", **key)
+        self.assertIn("Both were kept", self.move("a", "sealed").json()["message"])
+        self.assertIn("SSE-C", self.move("sealed", "b").json()["message"])
+        self.assertEqual((self.keys(), self.read("sealed", **key)), (["a", "sealed"], b"secret"))
+
+    def test_nothing_moves_onto_or_into_itself(self) -> None:
+        etag = self.put("d/d/x", b"outer", ServerSideEncryption="AES256")["ETag"]
+        self.put("d/d/d/x", b"inner")
+        self.assertEqual(self.move("d/d/x", "d/d/x", replace=etag).status, 400)
+        self.assertEqual(self.move("d/d/x", "d/x", replace=etag, to_bucket=f"{self.bucket}/d").status, 400)
+        self.assertIn("into itself", self.act("PlanCopies", folder="d/", to_folder="d/d/").json()["message"])
+        self.assertIn("no bucket", self.act("PlanCopies", folder="d/", to_folder="", to_bucket="absent").json()["message"])
+        pairs = self.act("PlanCopies", folder="d/d/", to_folder="").json()["pairs"]
+        self.assertEqual([(it["to"], bool(it["refusal"])) for it in pairs], [("d/d/x", True), ("d/x", False)])
+        self.assertEqual((self.read("d/d/x"), self.read("d/d/d/x")), (b"outer", b"inner"))
+
+    def test_the_source_stays_if_either_half_is_refused(self) -> None:
+        self.put("a", b"body")
+        self.assertEqual(self.move("a", "b", self.user("s3:GetObject", "s3:DeleteObject")).status, 403)
+        self.assertEqual(self.keys(), ["a"])
+        reply = self.move("a", "b", self.user("s3:GetObject", "s3:PutObject"))
+        self.assertIn("copied, but the original was kept", reply.json()["message"])
+        self.assertEqual(self.keys(), ["a", "b"])
+
+    def test_a_plan_goes_on_over_listings_and_items(self) -> None:
+        keys = [f"many/{index:04}" for index in range(1001)] + ["more/x", "one"]
+        put_many(self.bucket, dict.fromkeys(keys, 0))
+        steps: list[dict[str, Any]] = [{"item": 0, "after": "", "is_last": False, "pairs": []}]
+        while not (last := steps[-1])["is_last"]:
+            place = {"item": str(last["item"]), "after": encoded(last["after"])}
+            steps.append(self.act("PlanCopies", object="one", folder=["many/", "more/"], to_folder="to/", **place).json())
+        self.assertEqual(sorted((it["from"], it["to"]) for step in steps for it in step["pairs"]), [(key, f"to/{key}") for key in keys])
+
+
+class Parts(CopyCase):
+    def test_a_large_object_moves_in_parts(self) -> None:
+        place = {"Bucket": self.bucket, "Key": "a"}
+        place["UploadId"] = self.s3.create_multipart_upload(**place, Tagging=TAGGING, **PROPERTIES)["UploadId"]
+        digest, parts = hashlib.sha256(), []
+        for number, start in enumerate(range(0, LARGE_BYTES, 50 * MIB), 1):
+            digest.update(piece := data(min(50 * MIB, LARGE_BYTES - start), number))
+            parts.append({"PartNumber": number, "ETag": self.s3.upload_part(**place, PartNumber=number, Body=piece)["ETag"]})
+        self.s3.complete_multipart_upload(**place, MultipartUpload={"Parts": parts})
+        begun = self.move("a", "b", in_parts="1" if LARGE_BYTES <= 5 << 30 else "").json()
+        ending = self.send_parts("MoveOneObject", "a", "b", begun)
+        self.assertEqual(self.move("a", "b", **ending | {"etags": ending["etags"].rpartition(" ")[0]}).status, 400)
+        self.assertEqual(self.keys(), ["a"])
+        self.assertEqual(self.move("a", "b", **ending).json()["state"], "Done")
+        self.assertEqual((self.keys(), hashlib.file_digest(self.get("b")["Body"]._raw_stream, "sha256").digest()), (["b"], digest.digest()))
+        self.assert_has_properties("b")
+
+    def test_a_change_during_the_copy_keeps_both_objects(self) -> None:
+        changes = {
+            "bytes": lambda: self.put("a", b"newer"),
+            "tags": lambda: self.s3.put_object_tagging(Bucket=self.bucket, Key="a", Tagging={"TagSet": TAGS}),
+            "target": lambda: self.put("b", b"another"),
+        }
+        for name, change in changes.items():
+            with self.subTest(name):
+                self.put("a", b"older")
+                ending = self.send_parts("MoveOneObject", "a", "b", self.move("a", "b", in_parts="1").json())
+                change()
+                before = {key: self.read(key) for key in self.keys()}
+                self.assertIn("kept", self.move("a", "b", **ending).json()["message"])
+                self.assertEqual({key: self.read(key) for key in self.keys()}, before)
+
+    def test_hidden_tags_are_not_dropped(self) -> None:
+        self.put("a", b"body", Tagging=TAGGING)
+        user = self.user("s3:GetObject", "s3:PutObject", "s3:DeleteObject")
+        self.assertEqual([self.move("a", "b", user, in_parts=it).status for it in ("", "1")], [403, 403])
+        self.assertEqual(self.keys(), ["a"])
+
+
+class Snapshots(CopyCase):
+    def open_snapshot(self) -> None:
+        self.assert_done(self.console.submit(f"{self.path}/settings", "TakeSnapshot"))
+        self.snapshot = newest_snapshot(self.bucket)
+        self.live, self.path = self.path, link(self.path, snapshot=self.snapshot)
+
+    def test_what_only_a_snapshot_has_is_read_and_restored(self) -> None:
+        self.new_bucket(ObjectLockEnabledForBucket=True)
+        bodies = {"d/empty": b"", "d/small.txt": b"old text", "d/large": data(5 * MIB)}
+        for key, body in bodies.items():
+            self.put(key, body, Tagging=TAGGING, **PROPERTIES)
+        self.open_snapshot()
+        destroy_versions(self.bucket, "d/")
+        rule = {"ObjectLockEnabled": "Enabled", "Rule": {"DefaultRetention": {"Mode": "GOVERNANCE", "Days": 1}}}
+        self.s3.put_object_lock_configuration(Bucket=self.bucket, ObjectLockConfiguration=rule)
+        folder = self.console.get(self.console.get(self.path).links["d/"])
+        page = self.assert_shows(self.console.get(folder.links["small.txt"]), "old text", "kind a b+", "This is the snapshot of")
+        self.assertEqual(self.console.get(page.links["Download"]).body, b"old text")
+        self.assertTrue(self.unzip(self.console.get(folder.links["Download all"])) == {key[2:]: body for key, body in bodies.items()})
+        for key, body in bodies.items():
+            step = self.transfer("CopyOneObject", key, key).json()
+            if step["state"] == "Begun":
+                self.transfer("CopyOneObject", key, key, **self.send_parts("CopyOneObject", key, key, step))
+            self.same(self.read(key), body, key)
+            self.assert_has_properties(key)
+
+    def test_a_snapshots_page_changes_no_current_object(self) -> None:
+        keep_versions(self.bucket)
+        self.put("a", b"same")
+        self.open_snapshot()
+        self.assertEqual(self.transfer("CopyOneObject", "a", "a").json(), {"state": "Unchanged"})
+        page = link(f"{self.live}/object", key="a", snapshot=self.snapshot)
+        refused = [self.move("a", "b"), self.act("DeleteObjects", object="a"), self.console.post(page, "DeleteObject")]
+        self.assertEqual([it.status for it in refused], [400] * 3)
+        self.assertEqual((self.keys(), len(self.s3.list_object_versions(Bucket=self.bucket)["Versions"])), (["a"], 1))
+
+    def test_the_words_on_snapshots(self) -> None:
+        keep_versions(self.bucket)
+        self.put("a")
+        self.assertIn("frees the space", self.console.get(self.path).text_of("DeleteObjects"))
+        for name in ("Frühling", "2026"):
+            self.assert_refused(self.console.submit(f"{self.path}/settings", "TakeSnapshot", name=name), "name", "letters such as ü")
+        self.open_snapshot()
+        dialog = self.console.get(self.live).text_of("DeleteObjects")
+        self.assertTrue("stays readable" in dialog and "frees" not in dialog, dialog)
+        opening = [name for name in self.console.get(f"{self.live}/settings").links if re.fullmatch(r"Open \d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC", name)]
+        self.assertEqual(len(opening), 1)
+
+
+class Offers(CopyCase):
+    def offered(self, who: Visitor, path: str) -> set[str]:
+        words = {button.text.split(" ")[0] for button in who.get(path).dom.all("button")}
+        return words & {"Upload", "New", "Delete", "Copy", "Move", "Rename", "Restore", "Undelete", "Add", "Remove", "Take", "Fork", "Share", "Download"}
+
+    def test_a_visitor_is_offered_what_it_may_do(self) -> None:
+        keep_versions(self.bucket)
+        for _ in range(2):
+            self.put("in/a", Tagging=TAGGING)
+        folder, page = link(self.path, prefix="in/"), self.page_of("in/a")
+        reader = Visitor(new_user(unique("reader"), allow(["s3:Get*", "s3:List*"])))
+        self.assertEqual((self.offered(reader, folder), self.offered(reader, page)), ({"Download"}, {"Share"}))
+        self.assertEqual(self.offered(self.console, folder), {"Upload", "New", "Download", "Copy", "Move", "Rename", "Delete"})
+        sender = self.user("s3:PutObject", keys="in/*.jpg")
+        self.assertEqual((self.offered(sender, folder), self.offered(sender, link(self.path, prefix="out/"))), ({"Upload", "New"}, set()))
+        self.assert_done(self.console.submit(f"{self.path}/settings", "TakeSnapshot"))
+        self.assertEqual(self.offered(reader, f"{self.path}/settings") & {"Take", "Fork", "Delete"}, set())
+        self.assertEqual(names(reader.get(self.path, snapshot=newest_snapshot(self.bucket))), ["in/"])
+
+
+if __name__ == "__main__":
+    main()
