@@ -1,4 +1,5 @@
-//! `cargo measure`: the benchmarks behind `docs/reference/performance.md`.
+//! `cargo measure`: the benchmarks behind `docs/reference/performance.md`, which
+//! `docs/internals/benchmarks.md` describes.
 //!
 //! Starts Undercroft, its former builds and its peers on directories of their own, and loads them
 //! with `undercroft bench`. It is not a test: a figure proves nothing about correctness.
@@ -7,7 +8,9 @@
 
 mod admin;
 mod background;
+mod chart;
 mod cluster;
+mod comparison;
 mod counters;
 mod cpu_cap;
 mod disk;
@@ -40,7 +43,7 @@ use peers::PeerKind;
 use plan::MeasurePlan;
 use programs::BenchmarkProgram;
 use repair::RepairArgs;
-use rows::{DatasetSizes, ServerSetup};
+use rows::{DatasetSizes, ServerSetup, TableRow};
 use servers::ServerProgram;
 use sustained::{SustainedArgs, SustainedLoad};
 
@@ -79,6 +82,7 @@ pub(crate) struct MeasureArgs {
     former: Vec<PathBuf>,
     /// A flag for the servers of --binary, which otherwise have their default settings. Repeatable.
     #[arg(long = "server-flag", value_name = "FLAG", allow_hyphen_values = true)]
+    #[arg(default_value_if("compare", "true", "--object-cache=0"))]
     server_flags: Vec<String>,
     /// Writes keys in ascending order instead of at random.
     #[arg(long)]
@@ -88,21 +92,23 @@ pub(crate) struct MeasureArgs {
     unencrypted: bool,
     /// Peers to measure in turns with Undercroft. Repeatable, or with commas.
     #[arg(long, value_name = "PEER", value_delimiter = ',', num_args = 1.., ignore_case = true)]
+    #[arg(default_value_if("compare", "true", "minio,garage,seaweedfs"))]
     against: Vec<PeerKind>,
     /// The directory of the peers; micromamba installs a missing one there from conda-forge.
     #[arg(long, value_name = "DIR", default_value = ".servers")]
     peers_dir: PathBuf,
-    /// The rows to measure. [default: those of docs/reference/performance.md]
+    /// The rows to measure. [default: the main ones]
     #[arg(long, value_name = "ROW", value_delimiter = ',', num_args = 1.., ignore_case = true, value_parser = rows::names())]
     rows: Vec<String>,
     /// Measures only the rows of these setups. [default: all but cluster; dev with --sustained, --memory and --idle]
     #[arg(long, value_name = "SETUP", value_delimiter = ',', num_args = 1.., ignore_case = true)]
+    #[arg(default_value_if("compare", "true", "1+0,cluster"))]
     setups: Vec<ServerSetup>,
     /// Runs of each server in each row; the table has their median.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
     rounds: u16,
     /// The length of each run, such as 1500ms or 10s.
-    #[arg(long, default_value = "3s")]
+    #[arg(long, default_value = "3s", default_value_if("compare", "true", "2s"))]
     duration: String,
     /// Skips further rounds of a row when they would keep the table from ending in about this time.
     #[arg(long, value_name = "SECONDS")]
@@ -115,13 +121,24 @@ pub(crate) struct MeasureArgs {
     list_objects: Option<u64>,
     /// Objects that small GETs choose from; s5cmd copies a quarter as many small files.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(default_value_if("compare", "true", "2000"))]
     small_objects: u64,
     /// Objects of 64 MiB that large GETs choose from; s5cmd copies a tenth as many large files.
     #[arg(long, default_value_t = 40, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(default_value_if("compare", "true", "6"))]
     large_objects: u64,
     /// Drives of the setups dev and tls, and of --background, --neighbour and --usage.
     #[arg(long, default_value_t = 5)]
     nodes: u16,
+    /// Compares Undercroft with all peers, on one drive and on three machines, and draws a chart. Needs root.
+    ///
+    /// It changes these defaults: --against minio,garage,seaweedfs --setups 1+0,cluster --duration 2s
+    /// --small-objects 2000 --large-objects 6 --server-flag=--object-cache=0
+    #[arg(long, group = "instead", conflicts_with_all = ["rows", "list_objects"])]
+    compare: bool,
+    /// The file for the chart of --compare.
+    #[arg(long, value_name = "SVG", default_value = "target/performance.svg")]
+    chart: PathBuf,
     /// Instead of the table: minutes of writes, such as put-4k or table-32k, then warm and cold reads.
     #[arg(long, group = "instead", value_name = "LOAD", value_delimiter = ',', num_args = 0.., default_missing_value = "put-4k", conflicts_with = "rows")]
     sustained: Vec<SustainedLoad>,
@@ -164,7 +181,10 @@ fn measure_servers(root: &Path, args: &MeasureArgs) -> anyhow::Result<()> {
     // Peers need minutes to store a long listing with synced writes.
     let listed = args.list_objects.unwrap_or(if args.against.is_empty() { 100_000 } else { 2_000 });
     let sizes = DatasetSizes { listed, small: args.small_objects, large: args.large_objects };
-    let rows = rows::select(&args.rows, &args.setups, sizes);
+    let rows = match args.compare {
+        true => rows::comparison(&args.setups, sizes),
+        false => rows::select(&args.rows, &args.setups, sizes),
+    };
     if rows.is_empty() {
         bail!("none of these --rows runs in these --setups");
     }
@@ -180,7 +200,9 @@ fn measure_servers(root: &Path, args: &MeasureArgs) -> anyhow::Result<()> {
     if needs_network {
         network::isolate()?;
     }
-    if !args.sustained.is_empty() {
+    if args.compare {
+        comparison::measure(&plan, &rows, &root.join(&args.chart))?;
+    } else if !args.sustained.is_empty() {
         sustained::measure(&plan, &args.sustained)?;
     } else if !args.repair.is_empty() {
         repair::measure(&plan, &args.repair)?;
@@ -191,7 +213,8 @@ fn measure_servers(root: &Path, args: &MeasureArgs) -> anyhow::Result<()> {
     } else if args.background || args.neighbour || args.usage.is_some() {
         plan.programs.iter().try_for_each(|program| measure_alone(&plan, program))?;
     } else {
-        turns::measure(&plan, &rows)?;
+        let stages: Vec<_> = rows.chunk_by(TableRow::shares_servers).collect();
+        turns::measure(&plan, &stages)?;
     }
     plan.verdict()
 }

@@ -147,7 +147,7 @@ pub(super) struct HardwareArgs {
     /// Adds two columns: MinIO with its defaults, and with encryption and TLS.
     #[arg(long, value_name = "PEER", value_parser = ["minio"])]
     against: Option<String>,
-    /// The rows to measure, with commas; docs/reference/performance.md lists them. [default: all]
+    /// The rows to measure, with commas; docs/internals/benchmarks.md lists them. [default: all]
     #[arg(long)]
     rows: Option<String>,
     /// Runs of each server in each row; the table has their median.

@@ -33,6 +33,17 @@ impl ServerSetup {
         }
     }
 
+    pub(super) fn heading(self, nodes: u16) -> String {
+        match self {
+            Self::OneDrive => "One machine with one drive".to_owned(),
+            Self::SixDrives | Self::Dev => {
+                format!("One machine with {} drives", self.drives(nodes))
+            }
+            Self::Tls => format!("One machine with {nodes} drives and TLS"),
+            Self::Cluster => "Three machines".to_owned(),
+        }
+    }
+
     pub(super) fn label(self, geometry: ShardGeometry) -> String {
         match self {
             Self::Tls => format!("{geometry}, TLS"),
@@ -140,6 +151,11 @@ const LOADS: [LoadSpec; 27] = [
     LARGE_FILES.row("s5cmd-down-large", "s5cmd downloads {n} files of 256 MiB", "s5cmd down"),
 ];
 
+/// The loads of `--compare`. Small reads come first, while all servers hold the same objects, and
+/// large writes last, because they would push other files out of the page cache.
+const COMPARED: [&str; 7] =
+    ["get-4k", "get-4k-1", "list", "put-4k", "put-4k-1", "get-64m", "put-64m"];
+
 impl LoadSpec {
     const fn row(self, name: &'static str, title: &'static str, command: &'static str) -> Self {
         Self { name, title, command, ..self }
@@ -241,6 +257,23 @@ pub(super) fn select(
     rows
 }
 
+/// The rows of `--compare`, setup by setup.
+pub(super) fn comparison(setups: &[ServerSetup], sizes: DatasetSizes) -> Vec<TableRow> {
+    // The listing reads the objects of the small GETs, because some peers store them slowly.
+    let sizes = DatasetSizes { listed: sizes.small, ..sizes };
+    let mut rows = Vec::new();
+    for &setup in setups {
+        for name in COMPARED {
+            let loads = LOADS.iter().filter(|load| load.name == name).map(|load| match load.unit {
+                RateUnit::Keys => load.sized(TINY.size).on("tiny"),
+                RateUnit::Bytes | RateUnit::Requests => *load,
+            });
+            rows.extend(loads.map(|load| TableRow::new(load, setup, sizes)));
+        }
+    }
+    rows
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -261,6 +294,15 @@ mod tests {
         assert!(is_listed(&["all"]) && !is_listed(&[]));
         assert_eq!(chosen(&["s5cmd"], &[ServerSetup::Cluster]).len(), 4);
         assert!(chosen(&["all"], &[]).iter().all(|(_, setup)| *setup != ServerSetup::Cluster));
+    }
+
+    #[test]
+    fn the_comparison_has_each_load_in_each_setup_and_lists_the_objects_that_it_reads() {
+        let rows = comparison(&[ServerSetup::OneDrive, ServerSetup::Cluster], SIZES);
+        let names: Vec<&str> = rows.iter().map(|row| row.load.name).collect();
+        assert_eq!(names, [COMPARED, COMPARED].concat());
+        let objects = "--objects 8 --size 4KiB --keep --prefix tiny/";
+        assert!(rows[..3].iter().all(|row| row.line.ends_with(objects)));
     }
 
     #[test]

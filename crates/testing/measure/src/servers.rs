@@ -14,7 +14,7 @@ use super::process::{ServerProcess, random_hex};
 use super::rows::ServerSetup;
 use super::{cluster, counters, disk};
 
-const SETTLE_MAX: Duration = Duration::from_secs(1);
+const SETTLE_MAX: Duration = Duration::from_secs(2);
 const SETTLE_POLL: Duration = Duration::from_millis(50);
 /// Between one and two of the kernel's ticks.
 const SETTLED_CPU_SECONDS: f64 = 0.015;
@@ -47,11 +47,6 @@ impl ServerProgram {
         matches!(self, Self::Peer(peer) if peer.kind == PeerKind::Minio)
     }
 
-    /// Whether one server must serve all rows: a new SeaweedFS master stalls writes for 15 s.
-    pub(super) fn starts_slowly(&self) -> bool {
-        matches!(self, Self::Peer(peer) if peer.kind == PeerKind::Seaweedfs)
-    }
-
     /// Whether a row has a cell for this program. Only MinIO among the peers cuts a PUT into shards.
     pub(super) fn runs(&self, setup: ServerSetup, is_for_tables: bool) -> bool {
         match (self, setup) {
@@ -59,7 +54,7 @@ impl ServerProgram {
             (_, ServerSetup::Tls) => false,
             (Self::Former(_), _) => true,
             (Self::Peer(_), _) if is_for_tables => false,
-            (Self::Peer(_), ServerSetup::SixDrives | ServerSetup::Cluster) => self.is_minio(),
+            (Self::Peer(_), ServerSetup::SixDrives) => self.is_minio(),
             (Self::Peer(_), _) => true,
         }
     }
@@ -125,10 +120,6 @@ pub(super) struct RunningServer {
 impl RunningServer {
     pub(super) fn new(machines: Vec<RunningMachine>, key: AccessKey) -> Self {
         Self { machines, key, turns: AtomicUsize::new(0) }
-    }
-
-    pub(super) fn peer(process: ServerProcess, key: AccessKey, port: u16) -> Self {
-        Self::new(vec![RunningMachine::new(process, format!("http://127.0.0.1:{port}"), None)], key)
     }
 
     pub(super) fn first(&self) -> &RunningMachine {

@@ -37,16 +37,30 @@ impl TableCell {
         )
     }
 
+    /// The rate of each run, if every request succeeded.
+    pub(super) fn flawless_rates(&self, unit: RateUnit) -> Option<Vec<f64>> {
+        let Self::Measured(reports) = self else { return None };
+        reports
+            .iter()
+            .map(|report| (report.total.errors == 0).then(|| rate(unit, report)))
+            .collect()
+    }
+
+    /// The servers' peak resident memory over all runs.
+    pub(super) fn peak_bytes(&self) -> Option<u64> {
+        let Self::Measured(reports) = self else { return None };
+        reports.iter().map(|report| report.server.rss_peak_bytes).max()
+    }
+
     pub(super) fn text(&self, unit: RateUnit) -> String {
         let (Self::Measured(reports), Some([rate, cpu])) = (self, self.medians(unit)) else {
             return if matches!(self, Self::Failed) { "failed" } else { "" }.to_owned();
         };
-        let peak_bytes = reports.iter().map(|report| report.server.rss_peak_bytes).max();
         let cpu = match unit {
             RateUnit::Bytes => format!("{cpu:.2} s/GiB"),
             RateUnit::Requests | RateUnit::Keys => format!("{cpu:.3} ms"),
         };
-        let (rate, peak_mb) = (with_unit(unit, rate), peak_bytes.unwrap_or(0) / 1_000_000);
+        let (rate, peak_mb) = (with_unit(unit, rate), self.peak_bytes().unwrap_or(0) / 1_000_000);
         let mut text = format!("**{rate}**, {cpu}");
         let p99 = median(reports.iter().map(|report| report.total.latency_ms.p99).collect());
         if p99 > 0.0 {
@@ -93,7 +107,7 @@ pub(super) fn grouped(number: f64) -> String {
     digits
 }
 
-fn with_unit(unit: RateUnit, rate: f64) -> String {
+pub(super) fn with_unit(unit: RateUnit, rate: f64) -> String {
     grouped(rate)
         + match unit {
             RateUnit::Bytes => " MB/s",
@@ -180,7 +194,8 @@ pub(super) fn notes(plan: &MeasurePlan<'_>, method: &str) -> String {
     notes.join("\n")
 }
 
-fn machine(dir: &Path) -> String {
+/// The processor, the memory, the file system of `dir` and the kernel.
+pub(super) fn machine(dir: &Path) -> String {
     let field = |file: &str, name: &str| {
         let text = std::fs::read_to_string(file).ok()?;
         let line = text.lines().find(|line| line.starts_with(name))?;

@@ -25,20 +25,31 @@ struct ColumnServer {
     prepared: BTreeSet<&'static str>,
 }
 
-/// Prints each row as soon as it is measured. A server that fails costs only its own cells.
-pub(super) fn measure(plan: &MeasurePlan<'_>, rows: &[TableRow]) -> anyhow::Result<()> {
+/// A row with a cell for each program.
+pub(super) struct MeasuredRow<'a> {
+    pub(super) row: &'a TableRow,
+    pub(super) cells: Vec<TableCell>,
+}
+
+/// Starts fresh servers for each stage, and prints each row as soon as it is measured. A server that
+/// fails costs only its own cells.
+pub(super) fn measure<'a>(
+    plan: &MeasurePlan<'_>,
+    stages: &[&'a [TableRow]],
+) -> anyhow::Result<Vec<MeasuredRow<'a>>> {
     let in_row = |row: &TableRow| {
         plan.programs.iter().filter(|program| program.runs(row.setup, row.is_for_tables())).count()
     };
     let mut progress = TableProgress {
         began: Instant::now(),
-        cells: rows.iter().map(in_row).sum(),
+        cells: stages.iter().copied().flatten().map(in_row).sum(),
         cells_begun: 0,
         repeating: Duration::ZERO,
     };
     println!("{}", table::head(&plan.programs));
     let mut servers: Vec<ColumnServer> = Vec::new();
-    for stage in rows.chunk_by(TableRow::shares_servers) {
+    let mut measured = Vec::new();
+    for &stage in stages {
         let geometry = restart(plan, &stage[0], &mut servers, &progress)?;
         for row in stage {
             let (cells, rounds) = measure_row(plan, row, &mut servers, &mut progress);
@@ -48,6 +59,7 @@ pub(super) fn measure(plan: &MeasurePlan<'_>, rows: &[TableRow]) -> anyhow::Resu
             };
             progress.clear();
             println!("{}", table::line(row, geometry, &plan.programs, &cells, &remark));
+            measured.push(MeasuredRow { row, cells });
         }
     }
     let method = format!(
@@ -57,7 +69,7 @@ pub(super) fn measure(plan: &MeasurePlan<'_>, rows: &[TableRow]) -> anyhow::Resu
         plan.args.rounds, plan.args.duration
     );
     println!("\n{}", table::notes(plan, &method));
-    Ok(())
+    Ok(measured)
 }
 
 /// Replaces `servers` by those of `row`. The peers get the geometry that Undercroft chose.
@@ -70,14 +82,12 @@ fn restart(
     let fresh = |column, server| ColumnServer { column, server, prepared: BTreeSet::new() };
     let runs = |column: usize| plan.programs[column].runs(row.setup, row.is_for_tables());
     progress.show("starting the servers");
-    servers.retain(|kept| {
-        kept.server.is_some() && plan.programs[kept.column].starts_slowly() && runs(kept.column)
-    });
+    servers.clear();
     let first = plan.start(&plan.programs[0], row.setup, None, &[])?;
     let geometry = first.geometry()?;
     servers.push(fresh(0, Some(first)));
     for (column, program) in plan.programs.iter().enumerate().skip(1) {
-        if runs(column) && servers.iter().all(|kept| kept.column != column) {
+        if runs(column) {
             let started = plan.start(program, row.setup, Some(geometry), &[]);
             progress.clear();
             servers.push(fresh(column, plan.tolerate(&program.title(), started)));
@@ -156,7 +166,9 @@ fn prepare(plan: &MeasurePlan<'_>, row: &TableRow, server: &RunningServer) -> an
     if row.load.unit == RateUnit::Bytes {
         server.dirs().try_for_each(disk::preload)?;
     }
-    plan.bench(server, &format!("{} --duration {WARM_UP} --prepared", row.line))?;
+    // The machines of SeaweedFS learn of each other's objects later, and until then answer 404.
+    let warm_up = format!("{} --duration {WARM_UP} --prepared", row.line);
+    server.first().process.retry(|| plan.bench(server, &warm_up)?.ensure_no_errors())?;
     server.settle();
     Ok(())
 }
