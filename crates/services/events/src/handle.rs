@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bucket_rules::{EventTarget, NotificationRules, is_target_name};
-use feed::{ConsumerStatus, FeedStore};
+use feed::{ConsumerStatus, FeedRecord, FeedStore};
 use kv::control::{self, ControlKind};
 use kv::{Batch, Cursor, Key, KeyRange, Kv, KvError};
 use object_records::change::EVENT_CONSUMERS;
@@ -107,8 +107,28 @@ impl Events {
     /// Those of the store.
     #[runtime::boxed]
     pub async fn routes(&self, tenant: Option<AccountId>) -> Result<Vec<EventRoute>, KvError> {
-        let all =
-            self.feeds.consumers(EVENT_CONSUMERS, |feed| tenant.is_none_or(|it| it == feed.tenant));
+        self.routes_where(|feed| tenant.is_none_or(|it| it == feed.tenant)).await
+    }
+
+    /// The routes of one bucket, without those of a deleted bucket that had its name.
+    ///
+    /// # Errors
+    /// Those of the store.
+    #[runtime::boxed]
+    pub async fn routes_of_bucket(
+        &self,
+        tenant: AccountId,
+        bucket: &str,
+    ) -> Result<Vec<EventRoute>, KvError> {
+        self.routes_where(|feed| feed.tenant == tenant && feed.name == bucket && !feed.is_closed)
+            .await
+    }
+
+    async fn routes_where(
+        &self,
+        is_wanted: impl Fn(&FeedRecord) -> bool,
+    ) -> Result<Vec<EventRoute>, KvError> {
+        let all = self.feeds.consumers(EVENT_CONSUMERS, is_wanted);
         let route =
             |status: ConsumerStatus| Some(EventRoute { target: target_of(&status.name)?, status });
         Ok(all.await?.into_iter().filter_map(route).collect())

@@ -1,6 +1,7 @@
 //! `/event-targets/ACCOUNT/NAME`: a webhook or a NATS subject. It needs format 3, or 4 for several NATS servers
 //! and for [`NatsOptions`].
 
+use feed::DeliveryOutcome;
 use kv::control::{self, EVENT_TARGET, FORMAT_VERSION};
 use kv::{Batch, Write, transact};
 use outbound::{OutboundClient, TargetUrl};
@@ -10,6 +11,7 @@ use types::{AccountId, Revision};
 
 use crate::error::EventError;
 use crate::handle::{Events, record_key};
+use crate::message;
 use crate::nats::{self, NatsOptions, NatsPublisher};
 use crate::webhook::{self, SignedWebhook};
 
@@ -247,6 +249,27 @@ impl Events {
             Ok(self.commit_definition(target.tenant, batch).await?.then_some(target))
         })
         .await
+    }
+
+    /// Posts AWS's `s3:TestEvent` to a webhook, once. Returns the cause unless the webhook answers 2xx.
+    ///
+    /// # Errors
+    /// [`EventError`] if `target` is no webhook, or its secrets cannot be opened.
+    #[runtime::boxed]
+    pub async fn post_test_event(
+        &self,
+        target: &PushTarget,
+        bucket: &str,
+    ) -> Result<Option<String>, EventError> {
+        let runtime = &self.feeds.runtime;
+        let client = self.client_for(target.is_operators);
+        let webhook = SignedWebhook::new(client, &self.secrets_of(target)?)?;
+        let id = message::uuid(runtime.entropy.u128());
+        let body = message::test_event(bucket, runtime.clock.now(), runtime.entropy.nonzero_u64());
+        Ok(match webhook.send(&id, body, &*runtime.clock).await {
+            Ok(DeliveryOutcome::Stalled(cause)) | Err(cause) => Some(cause),
+            Ok(_) => None,
+        })
     }
 
     /// The secret with which a receiver verifies the requests of a webhook.

@@ -355,6 +355,14 @@ impl FeedBacklog {
         }
     }
 
+    /// `1 change waits`, or `2 changes wait`.
+    pub(crate) fn waiting_in_words(&self) -> String {
+        match self.pending {
+            1 => "1 change waits".to_owned(),
+            pending => format!("{pending} changes wait"),
+        }
+    }
+
     /// The cause of a failure that has lasted.
     pub(crate) fn lasting_error(&self, now: UnixMillis) -> Option<&str> {
         self.error
@@ -387,8 +395,10 @@ impl HealthCheck for EventCheck {
                 false => (&mut found.notes, format!(" of tenant {tenant}")),
             };
             if let Some(cause) = backlog.lasting_error(now) {
-                let pending = backlog.pending;
-                sentences.push(format!("the events of {bucket} do not reach {name}{owner}, and {pending} changes wait: {cause}"));
+                let waiting = backlog.waiting_in_words();
+                sentences.push(format!(
+                    "the events of {bucket} do not reach {name}{owner}, and {waiting}: {cause}"
+                ));
             }
             if backlog.has_recent_gap(now) {
                 sentences.push(format!(

@@ -434,16 +434,14 @@ impl HealthCheck for LinkCheck {
         let (all, now) = (list(&self.0).await.ok()?, self.0.feeds.runtime.clock.now());
         let mut found = Findings::default();
         for LinkInfo { bucket, url, state, backlog, scanned, failed, last_failure, .. } in &all {
-            let (link, pending) =
-                (format!("the replication of {bucket} to {url}"), backlog.pending);
+            let link = format!("the replication of {bucket} to {url}");
+            let waiting = backlog.waiting_in_words();
             if let Some(cause) = backlog.lasting_error(now) {
-                found.problems.push(format!(
-                    "{link} fails, and {pending} changes wait until the target takes them: {cause}"
-                ));
+                found.problems.push(format!("{link} fails, and {waiting} for the target: {cause}"));
             } else if backlog.lag_s >= LATE_S {
                 let lag = TimeSpan::from_secs(backlog.lag_s / 60 * 60);
                 found.problems.push(format!(
-                    "{link} is {lag} behind, with {pending} changes: check the line and its limit"
+                    "{link} is {lag} behind, and {waiting}: check the network and the bandwidth limit"
                 ));
             } else if let Some(scanned) = scanned {
                 found.notes.push(format!("{link} resyncs, and has passed {scanned} versions"));

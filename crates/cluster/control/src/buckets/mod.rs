@@ -1,5 +1,6 @@
 //! Operations on the services of buckets: events, functions, replication and snapshots.
 
+pub mod deliveries;
 pub mod event_targets;
 pub mod functions;
 pub mod link_recovery;
