@@ -1,12 +1,15 @@
 //! The handles and addresses that the console works with.
 
 use std::fmt;
+use std::path::PathBuf;
 use std::str::FromStr;
 use std::sync::Arc;
 
 use control::Control;
 use front::Pipeline;
 use http::Uri;
+use runtime::BlockingPool;
+use runtime::disk::Disk;
 use tenancy::Credentials;
 
 /// The settings of a [`crate::ConsoleFace`].
@@ -27,6 +30,36 @@ pub struct ConsoleConfig {
     pub tables_endpoint: Option<PublicEndpoint>,
     /// Whether the root of the root tenant is an operator without a record, as under `dev`.
     pub root_is_operator: bool,
+    /// The audit log of this machine; `None` if it is off.
+    pub audit_log: Option<AuditSettings>,
+}
+
+/// The settings of the audit log that operators see.
+pub struct AuditSettings {
+    /// The receiver of the lines.
+    pub place: AuditPlace,
+    /// Unset if it leaves out allowed reads and allowed writes of data.
+    pub has_all_events: bool,
+}
+
+/// The receiver of the audit log.
+pub enum AuditPlace {
+    /// A file of this machine.
+    File(AuditFile),
+    /// A stream of the process, by its name.
+    Stream(String),
+    /// A webhook, without the path of its URL, which may hold a secret.
+    Webhook(String),
+}
+
+/// An audit log whose last entries the console can read.
+pub struct AuditFile {
+    /// The file that the server appends to.
+    pub path: PathBuf,
+    /// Opens it.
+    pub disk: Arc<dyn Disk>,
+    /// Runs the reads, so that a hanging disk holds only its threads.
+    pub pool: BlockingPool,
 }
 
 /// The address at which clients reach a listener.

@@ -106,6 +106,16 @@ impl FaceClient {
             .await
     }
 
+    /// A request to the tenant's webhooks. The face takes JSON for SNS as it does for SQS.
+    pub(crate) async fn sns(&self, operation: &str, input: &Value) -> Result<Value, Problem> {
+        self.call(&self.config.s3, Service::SNS, Method::POST, "/".to_owned())
+            .header("content-type", "application/x-amz-json-1.0")
+            .header("x-amz-target", operation)
+            .body(input.to_string())
+            .json()
+            .await
+    }
+
     pub(crate) async fn dynamodb(&self, operation: &str, input: &Value) -> Result<Value, Problem> {
         let absent = || Problem::of_kind(ErrorKind::NotImplemented, "This server has no tables.");
         let pipeline = self.config.tables.as_ref().ok_or_else(absent)?;

@@ -23,5 +23,7 @@ mod routes;
 mod templates;
 mod visit;
 
-pub use config::{ConsoleConfig, InvalidUrl, PublicEndpoint, PublicUrl};
+pub use config::{
+    AuditFile, AuditPlace, AuditSettings, ConsoleConfig, InvalidUrl, PublicEndpoint, PublicUrl,
+};
 pub use face::ConsoleFace;

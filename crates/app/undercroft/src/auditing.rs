@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use audit::{AuditDestination, AuditLog, AuditOptions, AuditScope};
 use clap::Args;
-use logging::FileRotation;
+use console::{AuditFile, AuditPlace, AuditSettings};
+use logging::{FileRotation, LogDestination};
 use outbound::{OutboundClient, OutboundOptions};
-use runtime::Runtime;
-use runtime::disk::Disk;
+use runtime::disk::{Disk, RealDisk};
+use runtime::{BlockingPool, Runtime};
 use tenancy::audit::AuditSink;
 
 use crate::logs::file_size;
@@ -50,6 +51,24 @@ pub(crate) struct AuditArgs {
     pub(crate) bucket_log_interval: Duration,
     #[command(flatten)]
     pub(crate) outbound: OutboundOptions,
+}
+
+impl AuditArgs {
+    /// `None` without an audit log.
+    pub(crate) fn for_console(&self, runtime: &Runtime) -> Option<AuditSettings> {
+        let place = match self.audit_log.as_ref()? {
+            AuditDestination::Webhook(url) => AuditPlace::Webhook(url.endpoint().origin()),
+            AuditDestination::Local(LogDestination::File(path)) => AuditPlace::File(AuditFile {
+                path: path.clone(),
+                disk: Arc::new(RealDisk),
+                pool: BlockingPool::new(runtime.clock.clone(), 1),
+            }),
+            AuditDestination::Local(LogDestination::Stdout) => AuditPlace::Stream("stdout".into()),
+            // The flag refuses the journal.
+            AuditDestination::Local(_) => AuditPlace::Stream("stderr".into()),
+        };
+        Some(AuditSettings { place, has_all_events: self.audit_events == AuditScope::All })
+    }
 }
 
 fn interval(text: &str) -> Result<Duration, String> {

@@ -145,6 +145,7 @@ impl ConsoleParts {
         let ConsoleArgs { console_url, s3_url, tables_url, .. } = config.console.clone();
         let same_host = |port| PublicEndpoint::SameHost { is_tls, port };
         let (tables, tables_port) = tables.unzip();
+        let audit_log = config.audit.for_console(&control.runtime);
         let face = ConsoleFace::new(ConsoleConfig {
             s3,
             tables,
@@ -156,6 +157,7 @@ impl ConsoleParts {
                 .map(PublicEndpoint::Named)
                 .or(tables_port.flatten().map(same_host)),
             root_is_operator: matches!(config.mode, Mode::Dev { .. }),
+            audit_log,
         });
         let pipeline = Pipeline::new(face, pipeline);
         pipeline.limit_connections(limits(config).max_connections);

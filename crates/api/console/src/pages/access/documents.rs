@@ -29,7 +29,10 @@ pub(super) fn version_in_force(policy: &Identity) -> u32 {
 }
 
 /// The text in force of a managed policy; `None` if the visitor may not read it.
-pub(super) async fn managed_text(visit: &Visit, arn: &str) -> Result<Option<String>, Problem> {
+pub(in crate::pages) async fn managed_text(
+    visit: &Visit,
+    arn: &str,
+) -> Result<Option<String>, Problem> {
     let (iam, actor) = visit.iam()?;
     let Some(policy) = iam.get(&actor, EntityKind::Policy.named(arn)).await.unless_denied()? else {
         return Ok(None);

@@ -76,12 +76,12 @@ async fn tenant_block(visit: &Visit, store: &BucketStore<'_>) -> Option<Element>
 }
 
 /// Empty if the bucket has none.
-async fn read_policy(store: &BucketStore<'_>) -> Result<String, Problem> {
+pub(super) async fn read_policy(store: &BucketStore<'_>) -> Result<String, Problem> {
     let text = unless_unset(Box::pin(store.call(Method::GET, "policy").bytes()).await)?;
     Ok(String::from_utf8_lossy(&text.unwrap_or_default()).into_owned())
 }
 
-async fn write_policy(store: &BucketStore<'_>, text: String) -> Result<(), Problem> {
+pub(super) async fn write_policy(store: &BucketStore<'_>, text: String) -> Result<(), Problem> {
     let call = match text.as_str() {
         "" => store.call(Method::DELETE, "policy"),
         _ => store.call(Method::PUT, "policy").body(text).checksummed(),

@@ -1,88 +1,150 @@
-//! The rules that send a bucket's changes elsewhere: as events, and as replicas.
+//! The rules that send a bucket's changes elsewhere, as events and as replicas, and the state of their deliveries.
+//!
+//! The state goes only to a visitor of the bucket's own tenant whom S3 has given the rules. The addresses of the
+//! operator's targets, and the whole causes of their failures, go only to operators.
 
-use http::Method;
+use std::collections::{BTreeMap, BTreeSet};
+
+use control::buckets::deliveries::{DeliveryKind, EventDelivery, cause_for_tenant};
+use control::buckets::event_targets::FeedBacklog;
+use control::buckets::links::LinkInfo;
 use serde_json::{Value, json};
 use xml::Element;
 
-use super::stored::{BucketStore, SettingKind, fingerprint, rule_position};
+use super::event_targets::{TargetChoices, TargetName, TopicFacts};
+use super::stored::{BucketStore, SettingKind, fingerprint};
 use crate::problem::{Problem, UnlessDenied as _};
-use crate::reply::{Outcome, Reply};
 use crate::visit::Visit;
 
-const NOTIFICATION: SettingKind = SettingKind("notification", "NotificationConfiguration");
+pub(super) const NOTIFICATION: SettingKind =
+    SettingKind("notification", "NotificationConfiguration");
 const REPLICATION: SettingKind = SettingKind("replication", "ReplicationConfiguration");
 
-pub(super) async fn view(store: &BucketStore<'_>) -> Result<Value, Problem> {
-    let events = store.read(NOTIFICATION).await.unless_denied()?;
-    let replication = store.read(REPLICATION).await.unless_denied()?;
-    Ok(json!({
-        "events": events.map(|root| Vec::from_iter(root.children.iter().map(event_rule))),
-        "replication": replication.map(|root| Vec::from_iter(root.all("Rule").map(replication_rule))),
-    }))
+pub(super) async fn view(visit: &Visit, store: &BucketStore<'_>) -> Result<Value, Problem> {
+    let mut view = json!({ "events": null, "targets": null, "replication": null });
+    if let Some(root) = store.read(NOTIFICATION).await.unless_denied()? {
+        view["events"] = event_rules(visit, store, &root).await?.into();
+        view["targets"] = json!(TargetChoices::list(&store.client).await);
+    }
+    if let Some(root) = store.read(REPLICATION).await.unless_denied()? {
+        view["replication"] = replication_rules(visit, store.bucket, &root).await?.into();
+    }
+    Ok(view)
 }
 
-fn event_rule(rule: &Element) -> Value {
+/// Those of `buckets` whose deliveries of this kind fail, if the visitor may read their rules.
+pub(super) async fn failing(
+    visit: &Visit,
+    buckets: &[&str],
+    kind: DeliveryKind,
+) -> Result<BTreeSet<String>, Problem> {
+    let setting = match kind {
+        DeliveryKind::Events => NOTIFICATION,
+        DeliveryKind::Replication => REPLICATION,
+    };
+    let tenant = visit.login()?.key.account;
+    // The list of buckets must open without this.
+    let failing = Box::pin(visit.config.control.failing_buckets(tenant, buckets, kind)).await;
+    let mut shown = BTreeSet::new();
+    for bucket in failing.unwrap_or_default() {
+        let store = BucketStore { client: visit.client()?, bucket: &bucket };
+        if store.read(setting).await.is_ok() {
+            shown.insert(bucket);
+        }
+    }
+    Ok(shown)
+}
+
+async fn event_rules(
+    visit: &Visit,
+    store: &BucketStore<'_>,
+    root: &Element,
+) -> Result<Vec<Value>, Problem> {
+    if root.children.is_empty() {
+        return Ok(Vec::new());
+    }
+    let tenant = visit.login()?.key.account;
+    // A rule without a delivery shows its state as unknown.
+    let deliveries = Box::pin(visit.config.control.event_deliveries(tenant, store.bucket)).await;
+    let mut states = BTreeMap::new();
+    for EventDelivery { target, backlog } in deliveries.unwrap_or_default() {
+        let arn = target.arn(visit.config.control.gate.region(), tenant);
+        let target = TargetName::of_arn(&arn);
+        let topic = TopicFacts::read(visit, &target).await?;
+        let mut state = backlog_view(&backlog, topic.shows_causes);
+        state["kind"] = topic.kind.into();
+        state["address"] = topic.address.into();
+        states.insert(target, state);
+    }
+    Ok(root.children.iter().map(|rule| event_rule(rule, &states)).collect())
+}
+
+fn event_rule(rule: &Element, states: &BTreeMap<TargetName, Value>) -> Value {
     let filter = |name: &str| {
         let mut filters = rule.find("Filter/S3Key")?.children.iter();
         Some(filters.find(|it| it.at("Name").eq_ignore_ascii_case(name))?.at("Value"))
     };
+    let target = TargetName::of_arn(&[rule.at("Queue"), rule.at("Topic")].concat());
     json!({
         "seen": fingerprint(rule),
-        "arn": rule.find("Queue").or(rule.find("Topic")).map(|arn| &arn.text),
+        "delivery": states.get(&target),
+        "target": target,
         "events": Vec::from_iter(rule.all("Event").map(|event| &event.text)),
         "prefix": filter("prefix"),
         "suffix": filter("suffix"),
     })
 }
 
-fn replication_rule(rule: &Element) -> Value {
-    let is_on = |path: &str| rule.at(path) == "Enabled";
-    let prefix = ["Prefix", "Filter/Prefix", "Filter/And/Prefix"].map(|path| rule.at(path));
+async fn replication_rules(
+    visit: &Visit,
+    bucket: &str,
+    root: &Element,
+) -> Result<Vec<Value>, Problem> {
+    if root.find("Rule").is_none() {
+        return Ok(Vec::new());
+    }
+    let tenant = visit.login()?.key.account;
+    let links = Box::pin(visit.config.control.bucket_links(tenant, bucket)).await;
+    let links = links.unwrap_or_default();
+    let view = |rule: &Element| {
+        let target = rule.at("Destination/Bucket").rsplit(':').next().unwrap_or_default();
+        let link = links.iter().find(|link| link.name == target);
+        let is_on = |path: &str| rule.at(path) == "Enabled";
+        let prefix = ["Prefix", "Filter/Prefix", "Filter/And/Prefix"].map(|path| rule.at(path));
+        json!({
+            "target": target,
+            "is_enabled": is_on("Status"),
+            "prefix": prefix.concat(),
+            "has_tags": rule.find("Filter/Tag").or(rule.find("Filter/And/Tag")).is_some(),
+            "deletes": is_on("DeleteReplication/Status") && link.is_none_or(|it| !it.keeps_deleted),
+            "delivery": link.filter(|_| is_on("Status")).map(|link| link_view(visit, link)),
+        })
+    };
+    Ok(root.all("Rule").map(view).collect())
+}
+
+fn link_view(visit: &Visit, link: &LinkInfo) -> Value {
+    let mut view = backlog_view(&link.backlog, visit.is_operator());
+    view["state"] = link.state.as_str().into();
+    view["kind"] = link.kind.as_str().into();
+    view["refused"] = link.failed.into();
+    view["address"] = visit.is_operator().then_some(link.url.as_str()).into();
+    let refusal = link.parked_changes.iter().find(|change| change.is_refused);
+    view["refusal"] = refusal.map(|change| cause(&change.cause, visit.is_operator())).into();
+    view
+}
+
+fn backlog_view(backlog: &FeedBacklog, shows_causes: bool) -> Value {
     json!({
-        "target": rule.at("Destination/Bucket").rsplit(':').next(),
-        "is_enabled": is_on("Status"),
-        "prefix": prefix.concat(),
-        "has_tags": rule.find("Filter/Tag").or(rule.find("Filter/And/Tag")).is_some(),
-        "deletes": is_on("DeleteReplication/Status"),
+        "pending": backlog.pending,
+        "lag_s": backlog.lag_s,
+        "dropped": backlog.dropped,
+        "dropped_at_ms": backlog.dropped_at_ms,
+        "failing_since_ms": backlog.failing_since_ms,
+        "error": backlog.error.as_deref().map(|error| cause(error, shows_causes)),
     })
 }
 
-/// A queue that does not exist is created.
-pub(super) async fn add_event_rule(visit: &Visit) -> Outcome {
-    let (store, form) = (BucketStore::of(visit)?, &visit.form);
-    let (name, is_queue) = (form.required("name")?, form.text("kind") == "queue");
-    let events = Vec::from_iter(form.all("events").map(|event| Element::leaf("Event", event)));
-    if events.is_empty() {
-        return Err(Problem::invalid("Choose at least one.").at("events"));
-    }
-    let mut root = store.read(NOTIFICATION).await?;
-    let queue = json!({ "QueueName": name });
-    if is_queue && Box::pin(store.client.sqs("GetQueueUrl", &queue)).await.is_err() {
-        Box::pin(store.client.sqs("CreateQueue", &queue)).await.map_err(|it| it.at("name"))?;
-    }
-    let (element, service) = if is_queue { ("Queue", "sqs") } else { ("Topic", "sns") };
-    let (region, account) = (visit.config.control.gate.region(), &visit.login()?.who.account);
-    let arn = Element::leaf(element, &format!("arn:aws:{service}:{region}:{account}:{name}"));
-    let given = ["prefix", "suffix"].into_iter().filter(|field| !form.text(field).is_empty());
-    let filters = given.filter_map(|field| {
-        Element::filled("FilterRule", [("Name", field), ("Value", form.text(field))])
-    });
-    let filter = Element::branch("Filter", [Element::branch("S3Key", filters)]);
-    let children = [arn, filter].into_iter().chain(events);
-    root.children.push(Element::branch(&format!("{element}Configuration"), children));
-    save(&store, &root).await
-}
-
-pub(super) async fn delete_event_rule(visit: &Visit) -> Outcome {
-    let store = BucketStore::of(visit)?;
-    let mut root = store.read(NOTIFICATION).await?;
-    root.children.remove(rule_position(&root, visit.form.text("seen"))?);
-    save(&store, &root).await
-}
-
-/// This setting has no DELETE: an empty document removes it.
-async fn save(store: &BucketStore<'_>, root: &Element) -> Outcome {
-    let call = store.call(Method::PUT, NOTIFICATION.0).body(root.to_string()).checksummed();
-    Box::pin(call.send()).await?;
-    Ok(Reply::Back)
+pub(super) fn cause(whole: &str, is_shown: bool) -> String {
+    if is_shown { whole.to_owned() } else { cause_for_tenant(whole) }
 }

@@ -3,12 +3,16 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
 
+use control::accounting::quotas::{LimitValue, SetBucketQuota};
+use control::buckets::deliveries::DeliveryKind;
 use http::Method;
 use serde::Serialize;
 use serde_json::json;
+use types::units::ByteSize;
 use types::{BucketName, ErrorKind};
 use usage::{UsageGroup, UsageReport};
 
+use super::feeds;
 use super::general::{VERSIONING, versioning};
 use super::listing::{CANDIDATES_MAX, ListPage, named_resources};
 use super::stored::{BucketStore, parse};
@@ -20,6 +24,8 @@ use crate::visit::Visit;
 const PAGE_ROWS: usize = 50;
 /// The most buckets that the page searches and sorts: one reply of ListBuckets.
 const BUCKETS_MAX: &str = "10000";
+/// With more buckets than this, a form has a text field instead of a list.
+const CHOICES_MAX: &str = "1000";
 const NAME_RULE: &str = "Use 3 to 63 lowercase letters, digits, dots and hyphens, with a letter or digit at each end. \
     IP addresses and names that S3 reserves are not allowed.";
 
@@ -64,8 +70,13 @@ pub(super) async fn show(visit: &Visit) -> Outcome {
         "created" => rows.sort_by(|one, other| other.created.cmp(&one.created)),
         _ => {}
     }
+    let page = ListPage::of(rows, visit.query.text("page"), PAGE_ROWS);
+    let shown = Vec::from_iter(page.rows.iter().map(|row| row.name.as_str()));
     let data = json!({
-        "page": ListPage::of(rows, visit.query.text("page"), PAGE_ROWS),
+        "failing_events": feeds::failing(visit, &shown, DeliveryKind::Events).await?,
+        "failing_replication": feeds::failing(visit, &shown, DeliveryKind::Replication).await?,
+        "may_create": visit.may("s3:CreateBucket", "arn:aws:s3:::*").await?,
+        "page": page,
         "count": count,
         "total": total,
         "search": search,
@@ -76,6 +87,15 @@ pub(super) async fn show(visit: &Visit) -> Outcome {
         "endpoint": visit.endpoint_url(&visit.config.s3_endpoint),
     });
     Reply::page("buckets/list.html", data)
+}
+
+/// The choices of a form; `None` if they are too many or cannot be listed.
+pub(super) async fn bucket_names(client: &FaceClient) -> Option<Vec<String>> {
+    let call = client.bucket(Method::GET, "").query("max-buckets", CHOICES_MAX);
+    let reply = parse(&Box::pin(call.bytes()).await.ok()?).ok()?;
+    let buckets = reply.all("Buckets").flat_map(|all| &all.children);
+    let names = buckets.map(|bucket| bucket.at("Name").to_owned());
+    reply.find("ContinuationToken").is_none().then(|| names.collect())
 }
 
 /// Also says whether the tenant has too many buckets. A search then finds only the beginnings of names.
@@ -137,6 +157,7 @@ fn candidates(resources: &[String]) -> BTreeSet<(&str, &str)> {
 pub(super) async fn create(visit: &Visit) -> Outcome {
     let bucket = visit.form.required("name")?;
     BucketName::new(bucket).map_err(|_| Problem::invalid(NAME_RULE).at("name"))?;
+    let quota = typed_quota(visit)?;
     let store = BucketStore { client: visit.client()?, bucket };
     let has_lock = visit.form.is_checked("lock");
     let mut call = store.client.bucket(Method::PUT, bucket);
@@ -151,17 +172,34 @@ pub(super) async fn create(visit: &Visit) -> Outcome {
         }
         problem.at("name")
     })?;
+    let mut unset = Vec::new();
     if visit.form.is_checked("versioning") && !has_lock {
-        store.write(VERSIONING, &versioning("Enabled")).await.map_err(|problem| {
-            let kind = if problem.is_denied() { ErrorKind::Denied } else { ErrorKind::Unavailable };
-            let cause = problem.message;
-            Problem::of_kind(
-                kind,
-                format!("The bucket was created, but versioning is off: {cause}"),
-            )
-        })?;
+        let written = store.write(VERSIONING, &versioning("Enabled")).await;
+        unset.extend(written.err().map(|problem| ("versioning is off", problem)));
     }
-    Ok(Reply::Go(Link::to(["buckets", bucket])))
+    if let Some(size) = quota {
+        let size = Some(LimitValue::Text(size.to_owned()));
+        let change = SetBucketQuota { bucket: bucket.to_owned(), size, objects: None };
+        let written = Box::pin(visit.operate(change)).await;
+        unset.extend(written.err().map(|problem| ("it has no quota", problem)));
+    }
+    let Some((_, first)) = unset.first() else {
+        return Ok(Reply::Go(Link::to(["buckets", bucket])));
+    };
+    let kind = if first.is_denied() { ErrorKind::Denied } else { ErrorKind::Unavailable };
+    let lacks = Vec::from_iter(unset.iter().map(|(words, _)| *words)).join(" and ");
+    Err(Problem::of_kind(kind, format!("The bucket was created, but {lacks}: {}", first.message)))
+}
+
+/// Refuses a quota that could not be set, before the bucket exists.
+fn typed_quota(visit: &Visit) -> Result<Option<&str>, Problem> {
+    let Some(size) = visit.form.optional("quota") else { return Ok(None) };
+    visit.require_operator()?;
+    let has_unit = size.ends_with(|last: char| last.is_ascii_alphabetic());
+    if !has_unit || size.parse::<ByteSize>().is_err() {
+        return Err(Problem::invalid("Write a size with a unit, such as 500 GB.").at("quota"));
+    }
+    Ok(Some(size))
 }
 
 #[cfg(test)]

@@ -1,15 +1,21 @@
-//! The list of buckets, and the one page that has all settings of a bucket.
+//! The list of buckets, the page that has all settings of a bucket, and the page of who can reach it.
 
 mod access;
+mod access_log;
 mod cors;
+mod encryption;
+mod event_rules;
+mod event_targets;
 mod feeds;
 mod general;
 mod lifecycle;
 mod list;
 pub(super) mod listing;
+mod permissions;
 mod policy;
 mod settings;
 mod snapshots;
+mod statements;
 pub(super) mod stored;
 
 use crate::files::embed;
@@ -44,8 +50,13 @@ const SETTINGS: &[FormAction] = actions! {
     "SetPublicAccessBlock" "The public access block was saved." access::set_block;
     "SaveCorsRule" "The CORS rule was saved." cors::save;
     "DeleteCorsRule" "The CORS rule was deleted." cors::delete;
-    "AddEventRule" "The bucket now sends these events." feeds::add_event_rule;
-    "DeleteEventRule" "The rule for events was deleted." feeds::delete_event_rule;
+    "AddEventRule" "The bucket now sends these events." event_rules::add;
+    "DeleteEventRule" "The rule for events was deleted." event_rules::delete;
+    "CreateEventQueue" "The queue is ready. Add a rule to send events to it." event_rules::create_queue;
+    "CreateWebhook" "The webhook was created." event_rules::create_webhook;
+    "SetBucketEncryption" "The default encryption was saved." encryption::save;
+    "EnableAccessLog" "The access log is on." access_log::enable;
+    "DisableAccessLog" "The access log is off." access_log::disable;
     "SetBucketTag" "The tag was saved." general::set_tag;
     "DeleteBucketTag" "The tag was deleted." general::delete_tag;
     "SetBucketQuota" "The quota was saved." general::set_quota;
@@ -63,6 +74,13 @@ pub(super) static SECTION: MenuSection = MenuSection {
             |visit| Box::pin(settings::show(visit)),
             SETTINGS,
         ),
+        Route::page(
+            "/buckets/{bucket}/permissions",
+            "BucketPermissions",
+            SignedIn,
+            |visit| Box::pin(permissions::show(visit)),
+            &[],
+        ),
     ],
     files: embed![
         "templates/buckets/list.html",
@@ -74,6 +92,9 @@ pub(super) static SECTION: MenuSection = MenuSection {
         "templates/buckets/lifecycle.html",
         "templates/buckets/cors.html",
         "templates/buckets/feeds.html",
+        "templates/buckets/webhook.html",
+        "templates/buckets/protection.html",
+        "templates/buckets/permissions.html",
         "assets/buckets.css",
     ],
 };

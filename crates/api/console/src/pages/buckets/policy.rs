@@ -6,6 +6,9 @@ use types::BucketName;
 
 use crate::problem::Problem;
 
+/// The principal that writes access logs.
+pub(super) const LOG_SERVICE: &str = "logging.s3.amazonaws.com";
+
 pub(super) struct PolicyDraft {
     bucket: BucketName,
     document: Value,
@@ -72,6 +75,20 @@ impl PolicyDraft {
         });
     }
 
+    /// Lets the server write the access log of the bucket `source` under `prefix`.
+    pub(super) fn admit_logs(&mut self, source: &str, prefix: &str) {
+        let statement = json!({
+            "Effect": "Allow",
+            "Principal": { "Service": LOG_SERVICE },
+            "Action": "s3:PutObject",
+            "Resource": self.arn(prefix),
+            "Condition": { "ArnLike": { "aws:SourceArn": format!("arn:aws:s3:::{source}") } },
+        });
+        if !self.statements.contains(&statement) {
+            self.statements.push(statement);
+        }
+    }
+
     /// Removes each statement that makes the policy public.
     pub(super) fn remove_public(&mut self) {
         let mut statements = std::mem::take(&mut self.statements);
@@ -97,7 +114,7 @@ impl PolicyDraft {
 }
 
 /// A policy may write a list of one without brackets.
-fn members(value: &Value) -> &[Value] {
+pub(super) fn members(value: &Value) -> &[Value] {
     match value {
         Value::Null => &[],
         Value::Array(all) => all,

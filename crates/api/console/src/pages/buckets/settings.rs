@@ -1,19 +1,36 @@
 //! The page of a bucket's settings. A setting that the user may not read is `none` in the template.
 
+use std::collections::BTreeMap;
+
 use serde_json::json;
 use usage::UsageReport;
 
+use super::event_targets::TargetName;
 use super::general::{self, OBJECT_LOCK, TAGGING, VERSIONING};
 use super::listing::ListPage;
 use super::stored::BucketStore;
-use super::{access, cors, feeds, lifecycle, snapshots};
+use super::{access, access_log, cors, encryption, feeds, lifecycle, snapshots};
 use crate::pages::tags;
-use crate::problem::UnlessDenied as _;
+use crate::problem::{Problem, UnlessDenied as _};
 use crate::reply::{Outcome, Reply};
 use crate::visit::Visit;
 
 /// Each rule brings its dialogs, and a bucket may have 1,000.
 const RULES_PER_PAGE: usize = 20;
+/// The actions of the page's forms on the bucket.
+const CHANGES: [&str; 11] = [
+    "s3:PutBucketPolicy",
+    "s3:PutBucketPublicAccessBlock",
+    "s3:PutBucketCORS",
+    "s3:PutEncryptionConfiguration",
+    "s3:PutBucketLogging",
+    "s3:PutBucketVersioning",
+    "s3:PutBucketObjectLockConfiguration",
+    "s3:PutLifecycleConfiguration",
+    "s3:PutBucketNotification",
+    "s3:PutBucketTagging",
+    "s3:DeleteBucket",
+];
 
 pub(super) async fn show(visit: &Visit) -> Outcome {
     let store = BucketStore::of(visit)?;
@@ -25,6 +42,7 @@ pub(super) async fn show(visit: &Visit) -> Outcome {
     });
     let cors = store.read(cors::CORS).await.unless_denied()?;
     let tags = store.read(TAGGING).await.unless_denied()?;
+    let encryption = store.read(encryption::ENCRYPTION).await.unless_denied()?;
     // Another tenant's bucket has no figures here.
     let figures = store.client.usage("/usage").query("bucket", store.bucket);
     let report = Box::pin(figures.query("period", "today").json::<UsageReport>()).await.ok();
@@ -38,10 +56,22 @@ pub(super) async fn show(visit: &Visit) -> Outcome {
         "rules": rules,
         "cors": cors.map(|root| root.children.iter().map(cors::view).collect::<Vec<_>>()),
         "datasets": Box::pin(snapshots::view(visit, &store)).await?,
-        "feeds": Box::pin(feeds::view(&store)).await?,
+        "feeds": Box::pin(feeds::view(visit, &store)).await?,
+        "encryption": encryption.as_ref().map(encryption::view),
+        "access_log": Box::pin(access_log::view(&store)).await?,
+        "offers": Box::pin(offers(visit, store.bucket)).await?,
         "tags": tags.as_ref().map(tags::of),
         "quota_size": usage.as_ref().and_then(|row| row.quota_bytes).map(general::exact_size),
         "usage": usage,
     });
     Reply::page("buckets/settings.html", data)
+}
+
+/// Whether the page offers each change, by the name of its action.
+async fn offers(visit: &Visit, bucket: &str) -> Result<BTreeMap<&'static str, bool>, Problem> {
+    let mut offers = visit.may_each(&CHANGES, &format!("arn:aws:s3:::{bucket}")).await?;
+    let any = |is_queue| TargetName { name: "*".to_owned(), is_queue }.arn(visit);
+    offers.insert("CreateQueue", visit.may("sqs:CreateQueue", &any(true)?).await?);
+    offers.insert("CreateTopic", visit.may("sns:CreateTopic", &any(false)?).await?);
+    Ok(offers)
 }

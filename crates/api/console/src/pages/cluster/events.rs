@@ -1,8 +1,10 @@
 //! The queues, webhooks and NATS targets of all tenants, and their backlog.
 
 use control::SecretUrl;
+use control::buckets::deliveries::WebhookTest;
 use control::buckets::event_targets::{
-    AddEventTarget, ListEventTargets, NatsSettings, RemoveEventTarget, ReplayEvents,
+    AddEventTarget, AddedEventTarget, ListEventTargets, NatsSettings, RemoveEventTarget,
+    ReplayEvents,
 };
 use serde_json::json;
 
@@ -28,7 +30,21 @@ pub(super) async fn add(visit: &Visit) -> Outcome {
         replace: form.is_checked("replace"),
     };
     let added = visit.operate(request).await?;
-    Reply::page("cluster/new_target.html", json!({ "name": name, "target": added }))
+    let test_error = match test(visit, name, &added).await {
+        WebhookTest::Failed(cause) => Some(cause),
+        WebhookTest::Passed | WebhookTest::NoWebhook => None,
+    };
+    let data = json!({ "name": name, "target": added, "test_error": test_error });
+    Reply::page("cluster/new_target.html", data)
+}
+
+/// The target is stored, so no failure here may keep its secret from the page.
+async fn test(visit: &Visit, name: &str, added: &AddedEventTarget) -> WebhookTest {
+    let Some(tenant) = added.arn.split(':').nth(4).and_then(|account| account.parse().ok()) else {
+        return WebhookTest::Failed("the target's ARN names no tenant".to_owned());
+    };
+    let tested = Box::pin(visit.config.control.test_webhook(tenant, name, "")).await;
+    tested.unwrap_or_else(|error| WebhookTest::Failed(error.to_string()))
 }
 
 pub(super) async fn replay(visit: &Visit) -> Outcome {

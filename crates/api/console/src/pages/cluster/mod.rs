@@ -1,9 +1,10 @@
-//! The operators' pages: health, machines, drives, jobs, tenants, events, replication, the standby site, backups and
-//! operators.
+//! The operators' pages: health, machines, drives, jobs, tenants, events, replication, the standby site, backups,
+//! operators and the audit log.
 //!
 //! The judgement and its reasons are those of `undercroft status`. The pages on health, machines and drives need only
 //! that status, which also answers while the metadata does not.
 
+mod audit;
 mod backups;
 mod charts;
 mod drives;
@@ -18,6 +19,7 @@ mod overview;
 mod paging;
 mod replication;
 mod site;
+mod subjects;
 mod suspension;
 mod tenants;
 mod verdict;
@@ -99,6 +101,7 @@ pub(super) static SECTION: MenuSection = MenuSection {
         ),
         page!("/cluster/replication", "Replication", replication::list,
             "AddReplication" => replication::add, "The replication has begun.";
+            "ChangeReplication" => replication::change, "The replication was changed.";
             "ResyncReplication" => replication::resync, "The resync has begun.";
             "FetchReplicas" => replication::fetch, "The fetch has begun.";
             "RemoveReplication" => replication::remove, "The replication has ended. The target keeps its replicas.";
@@ -112,9 +115,11 @@ pub(super) static SECTION: MenuSection = MenuSection {
             "AddOperator" => operators::add, "The operator was added.";
             "RemoveOperator" => operators::remove, "The operator was removed.";
         ),
+        page!("/cluster/audit", "AuditLog", audit::show),
     ],
     files: embed![
         "assets/cluster.css",
+        "templates/cluster/audit.html",
         "templates/cluster/backups.html",
         "templates/cluster/drive.html",
         "templates/cluster/drive_loss.html",

@@ -1,23 +1,69 @@
 //! The replication targets of all buckets, and their backlog.
 
+use std::collections::BTreeSet;
+
 use control::SecretUrl;
+use control::accounting::usage::GetUsage;
 use control::buckets::links::{AddLink, FetchLink, ListLinks, RemoveLink, ResyncLink};
 use serde_json::json;
 use types::units::ByteSize;
+use usage::{GroupBy, UsageQuery};
 
 use super::paging::ListPage;
 use crate::problem::Problem;
 use crate::reply::{Outcome, Reply};
 use crate::visit::Visit;
 
+/// With more buckets than this, the form has a text field instead of a list.
+const CHOICES_MAX: usize = 1000;
+
 pub(super) async fn list(visit: &Visit) -> Outcome {
     let links = ListPage::asked(visit, visit.operate(ListLinks).await?)?;
-    Reply::page("cluster/replication.html", json!({ "links": links }))
+    let data = json!({
+        "links": links,
+        "buckets": bucket_names(visit).await,
+        "chosen": visit.query.text("bucket"),
+    });
+    Reply::page("cluster/replication.html", data)
+}
+
+/// The buckets of all tenants; `None` if they are too many or cannot be listed.
+async fn bucket_names(visit: &Visit) -> Option<BTreeSet<String>> {
+    let query = UsageQuery {
+        by: Some(GroupBy::Bucket),
+        period: Some("today".to_owned()),
+        limit: Some(CHOICES_MAX + 1),
+        ..UsageQuery::default()
+    };
+    let rows = Box::pin(visit.operate(GetUsage { tenant: None, query })).await.ok()?.rows;
+    let is_whole = rows.len() <= CHOICES_MAX;
+    let names = rows.into_iter().filter(|row| !row.is_deleted).filter_map(|row| row.bucket);
+    is_whole.then(|| names.collect())
 }
 
 pub(super) async fn add(visit: &Visit) -> Outcome {
-    let (form, (bucket, name)) = (&visit.form, link(visit)?);
-    let request = AddLink {
+    save(visit, request(visit)?).await
+}
+
+pub(super) async fn change(visit: &Visit) -> Outcome {
+    save(visit, AddLink { replace: true, ..request(visit)? }).await
+}
+
+async fn save(visit: &Visit, request: AddLink) -> Outcome {
+    visit.operate(request).await.map_err(in_words_of_the_form)?;
+    Ok(Reply::Back)
+}
+
+/// An option whose field still has the value that the page showed is left out, so a target keeps it exactly.
+fn request(visit: &Visit) -> Result<AddLink, Problem> {
+    let form = &visit.form;
+    let is_changed = |field: &str| form.text(field) != form.text(&format!("shown_{field}"));
+    let (bucket, name) = link(visit)?;
+    let mut bandwidth = None;
+    if is_changed("bandwidth") {
+        bandwidth = Some(form.parsed::<ByteSize>("bandwidth")?.map_or(0, |limit| limit.0));
+    }
+    Ok(AddLink {
         bucket,
         name,
         url: SecretUrl(form.required("url")?.to_owned()),
@@ -26,15 +72,30 @@ pub(super) async fn add(visit: &Visit) -> Outcome {
         session_token: None,
         region: form.optional("region").map(str::to_owned),
         kind: None,
-        prefix: Some(form.text("prefix").to_owned()).filter(|prefix| !prefix.is_empty()),
+        prefix: is_changed("prefix").then(|| form.text("prefix").to_owned()),
         class: None,
-        bandwidth: form.parsed::<ByteSize>("bandwidth")?.map(|limit| limit.0),
-        keeps_deleted: form.is_checked("keeps_deleted").then_some(true),
+        bandwidth,
+        keeps_deleted: is_changed("keeps_deleted").then(|| form.is_checked("keeps_deleted")),
         only_new: None,
-        replace: form.is_checked("replace"),
+        replace: false,
+    })
+}
+
+/// The operation's refusals name flags of the command line.
+fn in_words_of_the_form(problem: Problem) -> Problem {
+    let says = |words| problem.message.contains(words);
+    let message = if says("--key-file") {
+        "A new target needs an access key and its secret."
+    } else if says("--name") {
+        "This bucket may have this target already, under another name. Edit that target, or name a new one under More options."
+    } else if says("--replace") {
+        "This bucket has a target of this name. Edit that target, or choose another name under More options."
+    } else if says("--keep-deleted") {
+        "The target has no versioning, so it cannot keep deleted versions. Clear that box to replicate without them."
+    } else {
+        return problem;
     };
-    visit.operate(request).await?;
-    Ok(Reply::Back)
+    Problem { message: message.to_owned(), ..problem }
 }
 
 pub(super) async fn resync(visit: &Visit) -> Outcome {

@@ -1,20 +1,34 @@
 //! Puts the status into one sentence, and picks the operator's next step. The judgement itself is that of `control`.
 
+use std::collections::BTreeSet;
+
 use control::health::{DriveCondition, HealthSummary, Status};
 use control::status::ClusterStatus;
 use control::topology::drives::{DriveInfo, DriveRole};
 use control::topology::nodes::NodeState;
 use serde::Serialize;
 
+use super::subjects::Subject;
 use crate::reply::Link;
+
+const NO_TOLERANCE: &str = "no further drive failure is tolerated";
 
 #[derive(Debug, Serialize)]
 pub(super) struct HealthVerdict {
     status: Status,
     tone: &'static str,
     sentence: String,
+    /// The further failures that the cluster tolerates; `None` during an outage or a count.
+    tolerance: Option<String>,
     next: NextStep,
-    problems: Vec<String>,
+    problems: Vec<ShownProblem>,
+}
+
+#[derive(Debug, Serialize)]
+struct ShownProblem {
+    text: String,
+    /// As in [`NextStep`].
+    link: Option<(&'static str, String)>,
 }
 
 #[derive(Debug, Serialize)]
@@ -26,9 +40,6 @@ struct NextStep {
 
 impl HealthVerdict {
     pub(super) fn of(status: &ClusterStatus) -> Self {
-        // As a page's first sentence, "may be lost" reads like an alarm.
-        let tolerance =
-            status.tolerance_in_words().replace("may be lost now", "can fail without loss");
         let health = &status.health;
         let (tone, sentence) = match health.status {
             Status::Unhealthy => ("bad", outage(health).to_owned()),
@@ -36,20 +47,29 @@ impl HealthVerdict {
             _ if health.is_counting() => {
                 ("warn", "The cluster serves, and is still counting how safe your data is.".into())
             }
-            Status::Degraded => (
-                "warn",
-                format!("Your data is readable, but the cluster needs attention: {tolerance}."),
-            ),
-            Status::Healthy if health.drives_may_be_lost_now == 0 => {
-                ("", format!("Your data is readable, but {tolerance}."))
+            Status::Degraded => {
+                ("warn", format!("Your data is readable, but {} attention.", in_need(status)))
             }
-            Status::Healthy => ("good", format!("Your data is safe: {tolerance}.")),
+            Status::Healthy if health.drives_may_be_lost_now == 0 => {
+                ("", format!("Your data is readable, but {NO_TOLERANCE}."))
+            }
+            Status::Healthy => ("good", "Your data is safe.".to_owned()),
         };
+        let is_known = health.status != Status::Unhealthy && !health.is_counting();
+        let tolerance = is_known.then(|| tolerance(status));
         let next = match health.status {
             Status::Healthy => precaution(status),
             Status::Degraded | Status::Unhealthy => remedy(status),
         };
-        Self { status: health.status, tone, sentence, next, problems: health.problems.clone() }
+        let problems = health.problems.iter().map(|text| ShownProblem::of(text)).collect();
+        Self { status: health.status, tone, sentence, tolerance, next, problems }
+    }
+}
+
+impl ShownProblem {
+    fn of(text: &str) -> Self {
+        let link = Subject::of(text).page().map(|(label, page)| (label, format!("cluster/{page}")));
+        Self { text: text.to_owned(), link }
     }
 }
 
@@ -74,6 +94,57 @@ fn outage(health: &HealthSummary) -> &'static str {
         (true, 0) => "The cluster cannot serve all reads and writes now.",
         (true, _) => "Some of your data cannot be read now.",
     }
+}
+
+/// The beginning of a sentence, such as `replication and event delivery need`.
+fn in_need(status: &ClusterStatus) -> String {
+    let mut subjects = subjects(&status.health);
+    let machines = status.nodes.iter().filter(|listed| !listed.is_up).count();
+    let drives = status.health.problems.iter().filter(|it| Subject::of(it) == Subject::Drive);
+    let hardware = match (machines, drives.count()) {
+        (0, 0) => None,
+        (0, drives) => Some((drives, "drive")),
+        (machines, _) => Some((machines, "machine")),
+    };
+    let mut names = Vec::new();
+    if let Some((count, noun)) = hardware {
+        names.push(counted(count, noun));
+        // Missing shards and replicas follow from the hardware.
+        subjects.retain(|it| ![Subject::Drive, Subject::Metadata, Subject::Other].contains(it));
+    }
+    names.extend(subjects.into_iter().map(|subject| subject.name().to_owned()));
+    let last = names.pop().unwrap_or_else(|| Subject::Other.name().to_owned());
+    if !names.is_empty() {
+        format!("{} and {last} need", names.join(", "))
+    } else if hardware.is_some_and(|(count, _)| count > 1) {
+        format!("{last} need")
+    } else {
+        format!("{last} needs")
+    }
+}
+
+fn subjects(health: &HealthSummary) -> BTreeSet<Subject> {
+    health.problems.iter().map(|problem| Subject::of(problem)).collect()
+}
+
+/// It names machines and zones only if there are several.
+fn tolerance(status: &ClusterStatus) -> String {
+    let ClusterStatus { health, nodes, .. } = status;
+    if health.drives_may_be_lost_now == 0 {
+        return format!("none; {NO_TOLERANCE}");
+    }
+    let mut counts = vec![counted(health.drives_may_be_lost_now as usize, "drive")];
+    if nodes.len() > 1 {
+        counts.push(counted(health.machines_may_be_lost_now as usize, "machine"));
+    }
+    if nodes.windows(2).any(|pair| pair[0].node.zone != pair[1].node.zone) {
+        counts.push(counted(health.zones_may_be_lost_now as usize, "zone"));
+    }
+    counts.join(", ")
+}
+
+fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 /// The order is that of the manual: bring back what is missing, let a refill end, and only then replace.
@@ -106,6 +177,10 @@ fn remedy(status: &ClusterStatus) -> NextStep {
         NextStep::new("Wait for the count, and switch nothing off.")
     } else if health.under_replicated > 0 && health.problems.len() == 1 {
         NextStep::new("Wait for repair, and switch nothing off.")
+    } else if let Some(subject) = subjects(health).first()
+        && let Some((label, page)) = subject.page()
+    {
+        NextStep::new(format!("Check {}.", subject.name())).at(label, &[page])
     } else {
         NextStep::new("See what the cluster reports below.")
     }
@@ -125,7 +200,8 @@ fn precaution(status: &ClusterStatus) -> NextStep {
         NextStep::new("Make a backup of the metadata: none is on record.")
             .at("Set up backups", &["backups"])
     } else if health.drives_may_be_lost_now == 0 {
-        NextStep::new("Add drives, so that one may fail.").at("Show the drives", &["machines"])
+        NextStep::new("Add drives, so that the cluster tolerates a drive failure.")
+            .at("Show the drives", &["machines"])
     } else if health.warnings.is_empty() && health.notes.is_empty() {
         NextStep::new("There is nothing to do.")
     } else {
@@ -162,10 +238,8 @@ mod tests {
     #[test]
     fn only_a_healthy_cluster_with_a_spare_drive_is_called_safe() {
         let safe = verdict(&["up"], json!({}));
-        assert_eq!(
-            (safe.tone, &*safe.sentence),
-            ("good", "Your data is safe: 2 drives can fail without loss.")
-        );
+        assert_eq!((safe.tone, &*safe.sentence), ("good", "Your data is safe."));
+        assert_eq!(safe.tolerance.as_deref(), Some("2 drives"));
         for (changes, tone) in [
             (json!({ "drives_may_be_lost_now": 0 }), ""),
             (json!({ "status": "degraded" }), "warn"),
@@ -174,6 +248,25 @@ mod tests {
         ] {
             let other = verdict(&["up"], changes);
             assert!(other.tone == tone && !other.sentence.contains("is safe"), "{other:?}");
+        }
+    }
+
+    #[test]
+    fn the_headline_names_what_needs_attention_and_links_to_it() {
+        let link = "the replication of a to https://b.example/a fails, and 1 change waits";
+        let hook = "the events of a do not reach indexer, and 1 change waits: the standby is full";
+        let drive = "drive 1 (/1) is offline";
+        let replica = "the metadata replica on drive 1 does not answer";
+        for (problems, words, page) in [
+            (vec![hook], "but event delivery needs attention", "cluster/events"),
+            (vec![hook, link], "but replication and event delivery need", "cluster/replication"),
+            (vec![drive, replica], "but 1 drive needs attention", "cluster/machines"),
+            (vec![drive, drive, link], "but 2 drives and replication need", "cluster/machines"),
+        ] {
+            let found = verdict(&["up"], json!({ "status": "degraded", "problems": problems }));
+            assert!(found.sentence.contains(words), "{found:?}");
+            assert!(found.problems.iter().all(|problem| problem.link.is_some()), "{found:?}");
+            assert_eq!(found.next.link.map(|(_, path)| path).as_deref(), Some(page));
         }
     }
 

@@ -35,6 +35,7 @@ BUCKET_SETTINGS = [
     "bucket_policy",
 ]
 BUCKET_SETTINGS += ["public_access_block", "bucket_cors", "bucket_tagging", "bucket_notification_configuration"]
+BUCKET_SETTINGS += ["bucket_encryption", "bucket_logging"]
 
 
 def policy(*statements: dict[str, Any]) -> str:
@@ -249,6 +250,7 @@ class World:
             {name: read(self.s3.get_bucket_versioning, Bucket=name) for name in names},
             settings,
             quotas,
+            columns("/v1/event-targets", "name"),
             admin("GET", "/v1/buckets/files/snapshots")["snapshots"],
         )
 
@@ -287,7 +289,9 @@ class World:
             listed = self.db.list_backups(TableName="records")["BackupSummaries"]
             tables = [self.db.describe_table(TableName=name)["Table"] for name in self.db.list_tables()["TableNames"]]
             states = {it["BackupStatus"] for it in listed} | {it["TableStatus"] for it in tables}
-            return states <= {"AVAILABLE", "ACTIVE"} and [listed]
+            exports = self.db.list_exports()["ExportSummaries"]
+            states |= {it["ExportStatus"] for it in exports}
+            return states <= {"AVAILABLE", "ACTIVE", "COMPLETED"} and [listed, exports]
 
         if not backups():
             admin("POST", "/workers/jobs/resume")
@@ -332,7 +336,7 @@ class World:
                 for tenant in admin("GET", "/v1/tenants")
             ),
             columns("/v1/event-targets", "name"),
-            columns("/v1/replication", "name"),
+            columns("/v1/replication", "name", "bandwidth"),
             columns("/v1/tokens", "id"),
             columns("/v1/jobs", "id", "state"),
             columns("/v1/nodes", "id", "state"),

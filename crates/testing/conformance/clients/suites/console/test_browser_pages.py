@@ -4,7 +4,8 @@ import unittest
 
 from suites.console import samples
 from harness.console.chromium import REPOSITORY, Tab, launch
-from harness.console.harness import main
+from harness.console.harness import ROOT, Visitor, main, wait_for
+from suites.console.failures import break_deliveries
 from suites.console.tour import NO_PAGES, View, access_views, audit, cluster_views, data_views, inspect, machine_views, visitor_views
 
 
@@ -23,6 +24,7 @@ class Tour(unittest.TestCase):
     @classmethod
     def setUpClass(cls) -> None:
         cls.views = visitor_views(*samples.fill())
+        break_deliveries("outbox", ROOT)
 
     def test_the_tour_has_every_page(self) -> None:
         routes = [line.split() for line in (REPOSITORY / "crates/api/console/routes.txt").read_text().splitlines()]
@@ -57,7 +59,17 @@ class AccessPages(unittest.TestCase):
 
 class ClusterPages(unittest.TestCase):
     def test_no_page_or_dialog_has_a_fault(self) -> None:
-        assert_faultless(self, cluster_views(), "DrainDrive")
+        assert_faultless(self, [*cluster_views(), View("BucketSettings-failing", "/buckets/outbox/settings")], "DrainDrive")
+
+    def test_the_headline_names_the_failing_deliveries(self) -> None:
+        """Health reports a failure after 15 seconds, which the earlier classes have used."""
+        console = Visitor(ROOT)
+        headline = "Your data is readable, but replication and event delivery need attention."
+        wait_for(lambda: console.get("/cluster").text_of("verdict-sentence") == headline, "the headline")
+        page = console.get("/cluster")
+        self.assertIn("and 1 change waits", page.text_of("verdict"))
+        for label, path in (("Show the replication", "/cluster/replication"), ("Show the event targets", "/cluster/events")):
+            self.assertEqual(console.get(page.links[label]).path, path)
 
 
 if __name__ == "__main__":

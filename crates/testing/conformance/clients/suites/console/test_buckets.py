@@ -150,7 +150,7 @@ class BucketSettings(ConsoleCase):
     def test_a_refused_policy_leaves_the_block_on(self) -> None:
         reads = allow(["s3:Get*", "s3:PutBucketPublicAccessBlock"])
         console = Visitor(new_user(unique("user"), reads))
-        self.assertEqual(console.submit(self.path, "AllowPublicRead").status, 403)
+        self.assertEqual(console.post(self.path, "AllowPublicRead").status, 403)
         self.assertEqual(list(self.read("public_access_block")["PublicAccessBlockConfiguration"].values()), [True] * 4)
 
     def test_the_policy_editor_replaces_no_unseen_change(self) -> None:

@@ -26,11 +26,17 @@ pub(super) fn view(rule: &Element) -> Value {
     let has_more = scope != sentences::scope(&known) || actions != sentences::actions(&known);
     json!({
         "seen": fingerprint(rule),
+        "has_own_name": !is_generated(rule.at("ID")),
         "scope": scope,
         "actions": actions,
         "has_more": has_more,
         "form": fields,
     })
+}
+
+/// S3 gives a rule without a name 32 hexadecimal digits.
+fn is_generated(id: &str) -> bool {
+    id.is_empty() || (id.len() == 32 && id.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 
 pub(super) async fn save(visit: &Visit) -> Outcome {
