@@ -3,6 +3,7 @@
 mod access;
 mod buckets;
 mod cluster;
+mod moments;
 mod objects;
 mod queues;
 mod sign_in;

@@ -20,7 +20,7 @@ use crate::names;
 use crate::validation::Breaches;
 use crate::wire::describe;
 
-const FAILED_RESTORES_MAX: usize = 10;
+const RESTORES_MAX: usize = 100;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -96,24 +96,28 @@ pub(in crate::ops) async fn list(call: &Call, request: Request) -> ApiResult<Vec
             summary["TableId"] = source(call, backup)["TableId"].take();
             summary
         })?;
-    if wanted == "ALL"
-        && let Some(table) = &request.table_name
-    {
-        let restores = super::list(call, "restore", Some(table.as_str())).await?;
-        let failed = restores.iter().rev().filter_map(restore_failure);
-        reply["FailedRestores"] = failed.take(FAILED_RESTORES_MAX).collect();
+    if wanted == "ALL" && request.exclusive_start_backup_arn.is_none() {
+        let restores = super::list(call, "restore", request.table_name.as_deref()).await?;
+        if !restores.is_empty() {
+            let newest = restores.iter().rev().take(RESTORES_MAX);
+            reply["Restores"] = newest.map(restore_summary).collect();
+        }
     }
     write(&reply)
 }
 
-/// An entry of `FailedRestores`, our addition for the console: DynamoDB has no operation that lists restores.
-fn restore_failure(restore: &Transfer) -> Option<Json> {
-    let failure = restore.final_failure()?;
-    let target = restore.filled_table()?;
-    Some(json!({
-        "TargetTableName": target.name.as_str(),
-        "FailureDateTime": seconds(failure.at_ms),
-        "FailureMessage": failure.message,
+/// An entry of `Restores`, our addition for the console: DynamoDB has no operation that lists restores.
+fn restore_summary(restore: &Transfer) -> Json {
+    without_nulls(json!({
+        "SourceTableName": restore.table.name.as_str(),
+        "TargetTableName": restore.filled_table().map(|target| target.name.as_str()),
+        "StartTime": seconds(restore.began_at_ms),
+        "RestoreStatus": match restore.status() {
+            TransferStatus::Running => "IN_PROGRESS",
+            TransferStatus::Complete => "COMPLETED",
+            TransferStatus::Failed => "FAILED",
+        },
+        "FailureMessage": restore.final_failure().map(|failure| &failure.message),
     }))
 }
 

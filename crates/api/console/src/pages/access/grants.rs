@@ -2,8 +2,8 @@
 
 use http::{Method, StatusCode};
 use iam::{Actor, EntityRef, Iam, IamResult};
-use serde::Deserialize;
-use serde_json::json;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 use types::BucketName;
 
 use crate::problem::{Problem, UnlessDenied as _};
@@ -11,7 +11,8 @@ use crate::visit::Visit;
 
 const READ_ALL_ARN: &str = "arn:aws:iam::aws:policy/readonly";
 const ADMINISTRATOR_ARN: &str = "arn:aws:iam::aws:policy/admin";
-const SUGGESTIONS_MAX: &str = "200";
+/// With more buckets than this, a form has a text field instead of a list.
+const CHOICES_MAX: &str = "1000";
 
 const BUCKET_READS: &[&str] = &["s3:ListBucket*", "s3:GetBucketLocation", "s3:GetBucketVersioning"];
 const OBJECT_READS: &[&str] = &["s3:GetObject*"];
@@ -31,6 +32,29 @@ pub(super) enum ChosenGrant {
     Nothing,
     Inline { name: String, text: String },
     Managed(&'static str),
+}
+
+/// A choice of one bucket, as a page retells it.
+#[derive(Serialize)]
+pub(super) struct BucketGrant {
+    verb: &'static str,
+    bucket: BucketName,
+}
+
+impl BucketGrant {
+    /// The choice that has exactly this policy, if there is one.
+    pub(super) fn of_policy(policy: &str) -> Option<Self> {
+        let document: Value = serde_json::from_str(policy).ok()?;
+        let arn = document["Statement"][0]["Resource"].as_str()?;
+        let bucket = BucketName::new(arn.strip_prefix("arn:aws:s3:::")?).ok()?;
+        let is_it = |(verb, actions): &(&str, &[&str])| {
+            let choice = ChosenGrant::on_bucket(verb, &bucket, actions);
+            matches!(choice, ChosenGrant::Inline { text, .. } if text == policy)
+        };
+        let (verb, _) =
+            [("read", OBJECT_READS), ("write", OBJECT_WRITES)].into_iter().find(is_it)?;
+        Some(Self { verb, bucket })
+    }
 }
 
 impl ChosenGrant {
@@ -82,9 +106,10 @@ impl ChosenGrant {
     }
 }
 
-/// A policy on a misspelt bucket would grant nothing, and say nothing.
-async fn posted_bucket(visit: &Visit) -> Result<BucketName, Problem> {
-    let name = visit.form.required("bucket")?;
+/// The field `bucket`, if that bucket exists: a policy on a misspelt one would silently grant nothing.
+pub(in crate::pages) async fn posted_bucket(visit: &Visit) -> Result<BucketName, Problem> {
+    let unchosen = || Problem::invalid("Choose a bucket.").at("bucket");
+    let name = visit.form.optional("bucket").ok_or_else(unchosen)?;
     let bucket = BucketName::new(name).map_err(|error| Problem::invalid(error).at("bucket"))?;
     match visit.client()?.bucket(Method::HEAD, name).send().await.unless_denied() {
         Err(problem) if problem.status == StatusCode::NOT_FOUND => {
@@ -94,17 +119,22 @@ async fn posted_bucket(visit: &Visit) -> Result<BucketName, Problem> {
     }
 }
 
-/// Suggestions for the field `bucket`.
-pub(super) async fn bucket_names(visit: &Visit) -> Result<Vec<String>, Problem> {
+/// The choices of the field `bucket`; `None` if they are too many or the visitor may not list them.
+pub(in crate::pages) async fn bucket_choices(
+    visit: &Visit,
+) -> Result<Option<Vec<String>>, Problem> {
     #[derive(Default, Deserialize)]
     #[serde(default, rename_all = "PascalCase")]
     struct ListingNode {
         buckets: Option<Box<ListingNode>>,
         bucket: Vec<ListingNode>,
         name: String,
+        continuation_token: String,
     }
     let client = visit.client()?;
-    let call = client.bucket(Method::GET, "").query("max-buckets", SUGGESTIONS_MAX);
-    let buckets = call.xml::<ListingNode>().await.unless_denied()?.and_then(|root| root.buckets);
-    Ok(buckets.into_iter().flat_map(|list| list.bucket).map(|bucket| bucket.name).collect())
+    let call = client.bucket(Method::GET, "").query("max-buckets", CHOICES_MAX);
+    let listing = call.xml::<ListingNode>().await.unless_denied()?;
+    Ok(listing.filter(|root| root.continuation_token.is_empty()).map(|root| {
+        root.buckets.into_iter().flat_map(|list| list.bucket).map(|bucket| bucket.name).collect()
+    }))
 }

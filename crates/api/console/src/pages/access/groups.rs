@@ -9,6 +9,16 @@ use crate::problem::{Problem, UnlessDenied as _};
 use crate::reply::{Link, Outcome, Reply};
 use crate::visit::Visit;
 
+const OFFERS: &[&str] = &[
+    "iam:PutGroupPolicy",
+    "iam:DeleteGroupPolicy",
+    "iam:AttachGroupPolicy",
+    "iam:DetachGroupPolicy",
+    "iam:AddUserToGroup",
+    "iam:RemoveUserFromGroup",
+    "iam:DeleteGroup",
+];
+
 pub(super) async fn list(visit: &Visit) -> Outcome {
     let (groups, paging) = listing::page(visit, EntityKind::Group).await?;
     let mut rows = Vec::new();
@@ -19,7 +29,11 @@ pub(super) async fn list(visit: &Visit) -> Outcome {
             json!({ "name": head.name, "created_at": head.created_at_ms, "policies": policies }),
         );
     }
-    Reply::page("access/groups.html", json!({ "groups": groups.map(|_| rows), "paging": paging }))
+    let may_create =
+        visit.may("iam:CreateGroup", &holders::any_arn(visit, EntityKind::Group)?).await?;
+    let data =
+        json!({ "groups": groups.map(|_| rows), "paging": paging, "may_create": may_create });
+    Reply::page("access/groups.html", data)
 }
 
 pub(super) async fn create(visit: &Visit) -> Outcome {
@@ -41,7 +55,10 @@ pub(super) async fn show(visit: &Visit) -> Outcome {
     let request = paging.request(visit);
     let page = names.map(|names| request.cut(names, |name| name.to_ascii_lowercase()));
     paging.next = page.as_ref().and_then(|page| page.marker.clone());
+    let assumed = holders::assumed_arn(visit, group)?;
+    let arn = identity.as_ref().map_or(&assumed, |identity| &identity.arn);
     let data = json!({
+        "may": visit.may_each(OFFERS, arn).await?,
         "name": identity.as_ref().map_or(group.name, |identity| &identity.head().name),
         "arn": identity.as_ref().map(|identity| &identity.arn),
         "permissions": HeldPolicies::read(visit, group).await?.describe(visit, group).await?,

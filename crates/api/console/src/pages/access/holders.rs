@@ -3,6 +3,7 @@
 use iam::{Actor, EntityKind, EntityRef, Iam, IamError, IamResult};
 use serde::Serialize;
 use serde_json::{Value, json};
+use tenancy::identity::DISABLING_POLICY;
 
 use super::documents::{self, ShownDocument};
 use super::grants::{self, ChosenGrant};
@@ -20,6 +21,17 @@ pub(super) fn link(holder: EntityRef<'_>) -> Link {
     Link::to(["access", holder.kind.word()]).with("name", holder.name)
 }
 
+/// The ARN of a holder that the visitor may not read, as IAM judges a missing one.
+pub(super) fn assumed_arn(visit: &Visit, holder: EntityRef<'_>) -> Result<String, Problem> {
+    let account = &visit.login()?.who.account;
+    Ok(format!("arn:aws:iam::{account}:{}/{}", holder.kind.word(), holder.name))
+}
+
+/// Asks [`Visit::may`] about any entity of a kind.
+pub(super) fn any_arn(visit: &Visit, kind: EntityKind) -> Result<String, Problem> {
+    assumed_arn(visit, kind.named("*"))
+}
+
 /// The names of a holder's policies. A list is `None` if the visitor may not read it.
 #[derive(Default, Serialize)]
 pub(super) struct HeldPolicies {
@@ -34,6 +46,16 @@ impl HeldPolicies {
         let attached = iam.list_attached(&actor, holder, "/").await.unless_denied()?;
         let attached = attached.map(|all| all.into_iter().map(|it| (it.name, it.arn)).collect());
         Ok(Self { attached, inline: iam.list_inline(&actor, holder).await.unless_denied()? })
+    }
+
+    pub(super) fn has_disabling(&self) -> bool {
+        self.inline.iter().flatten().any(|name| name == DISABLING_POLICY)
+    }
+
+    /// Leaves out the policy that marks a user as disabled, which pages show as a state.
+    pub(super) fn without_disabling(mut self) -> Self {
+        self.inline.iter_mut().for_each(|names| names.retain(|name| name != DISABLING_POLICY));
+        self
     }
 
     /// The value `permissions` of templates: the policies with their texts, and the choices of the forms.
@@ -53,7 +75,7 @@ impl HeldPolicies {
             "attached": self.attached.unwrap_or_default(),
             "inline": inline,
             "choices": listing::policy_choices(visit).await?,
-            "buckets": grants::bucket_names(visit).await?,
+            "buckets": grants::bucket_choices(visit).await?,
         }))
     }
 
@@ -90,7 +112,9 @@ pub(super) async fn delete_after(
     };
     steps.await.map_err(|problem: Problem| {
         let (word, cause) = (target.kind.word(), &problem.message);
-        let message = format!("The {word} still exists, but may have lost some parts. {cause}");
+        let message = format!(
+            "The {word} still exists, but its deletion has begun and is incomplete. {cause}"
+        );
         Problem { message, ..problem }
     })
 }

@@ -1,19 +1,28 @@
 //! The access keys of a user or of the visitor, and the page of a new key.
 
+use std::collections::BTreeMap;
+
 use iam::{EntityKind, IamError, KeyInfo};
 use serde_json::{Value, json};
-use tenancy::AccessKey;
+use tenancy::identity::SourceKey;
+use tenancy::{AccessKey, CredentialKind};
 
 use super::client_settings::ClientSettings;
+use super::documents::ShownDocument;
+use super::grants::{self, BucketGrant};
 use super::holders;
+use super::key_limits::KeyChoices;
 use super::listing::Paging;
 use crate::problem::{Problem, UnlessDenied as _};
 use crate::reply::{Outcome, Reply};
 use crate::visit::Visit;
 
 const LABEL_MAX_CHARS: usize = 100;
+/// The most that the record of a key takes.
+const LABEL_MAX_BYTES: usize = 256;
+const OFFERS: &[&str] = &["iam:CreateAccessKey", "iam:UpdateAccessKey", "iam:DeleteAccessKey"];
 
-/// One page of keys, and its paging; `None` if the visitor may not list them. Only root can have more than two.
+/// One page of keys, and its paging; `None` if the visitor may not list them.
 pub(super) async fn rows(visit: &Visit, user: Option<&str>) -> Result<Option<Value>, Problem> {
     let (iam, actor) = visit.iam()?;
     let Some(keys) = iam.list_keys(&actor, user).await.unless_denied()? else { return Ok(None) };
@@ -26,7 +35,9 @@ pub(super) async fn rows(visit: &Visit, user: Option<&str>) -> Result<Option<Val
             "id": key.id.as_str(),
             "label": key.label,
             "is_disabled": key.is_disabled,
-            "has_policy": key.limits.policy.is_some(),
+            "policy": key.limits.policy.as_deref().map(|text| ShownDocument::new(visit, text)),
+            "grant": key.limits.policy.as_deref().and_then(BucketGrant::of_policy),
+            "is_expired": key.limits.expires_at_ms.is_some_and(|end| end <= visit.now()),
             "expires_at": key.limits.expires_at_ms,
             "created_at": key.created_at,
             "is_use_known": last_use.is_some(),
@@ -36,12 +47,46 @@ pub(super) async fn rows(visit: &Visit, user: Option<&str>) -> Result<Option<Val
     Ok(Some(json!({ "rows": rows, "paging": paging })))
 }
 
-pub(super) async fn show(visit: &Visit) -> Outcome {
+/// Sessions of roles and of LDAP users have no keys.
+fn can_have_keys(visit: &Visit) -> Result<bool, Problem> {
     let who = &visit.login()?.who;
-    // Sessions of roles and of LDAP users have no keys.
-    let can_have_keys = who.user.is_some() || who.arn.ends_with(":root");
-    let keys = if can_have_keys { rows(visit, None).await? } else { None };
-    Reply::page("access/keys.html", json!({ "can_have_keys": can_have_keys, "keys": keys }))
+    Ok(who.user.is_some() || who.arn.ends_with(":root"))
+}
+
+/// The changes that a page offers for the keys of the holder `arn`. `limits` stands for an expiry, a policy and a chosen id.
+pub(super) async fn offers(
+    visit: &Visit,
+    arn: &str,
+) -> Result<BTreeMap<&'static str, bool>, Problem> {
+    let mut offers = visit.may_each(OFFERS, arn).await?;
+    let own = &visit.login()?.who.arn;
+    let may_limit = can_have_keys(visit)?
+        && visit.may("iam:CreateAccessKey", own).await?
+        && (arn == own || visit.may("iam:GetUser", arn).await?);
+    offers.insert("limits", may_limit);
+    Ok(offers)
+}
+
+/// The id of the stored key with which the visitor signed in.
+fn login_key(visit: &Visit) -> Result<Option<&str>, Problem> {
+    let CredentialKind::Temporary(session) = &visit.login()?.key.kind else { return Ok(None) };
+    Ok(match session.origin.source_key() {
+        Some(SourceKey::Recorded(id)) => Some(id.as_str()),
+        _ => None,
+    })
+}
+
+pub(super) async fn show(visit: &Visit) -> Outcome {
+    let can_have_keys = can_have_keys(visit)?;
+    let data = json!({
+        "can_have_keys": can_have_keys,
+        "keys": if can_have_keys { rows(visit, None).await? } else { None },
+        "key_offers": offers(visit, &visit.login()?.who.arn).await?,
+        "login_key": login_key(visit)?,
+        "buckets": grants::bucket_choices(visit).await?,
+        "now": visit.now(),
+    });
+    Reply::page("access/keys.html", data)
 }
 
 /// The owner of the keys on a page.
@@ -64,13 +109,22 @@ impl KeyOwner {
 pub(super) async fn create(visit: &Visit, owner: KeyOwner) -> Outcome {
     let ((iam, actor), user) = (visit.iam()?, owner.user(visit)?);
     let label = visit.form.text("label").trim();
-    if label.chars().count() > LABEL_MAX_CHARS || label.contains(char::is_control) {
+    let is_too_long = label.chars().count() > LABEL_MAX_CHARS || label.len() > LABEL_MAX_BYTES;
+    if is_too_long || label.contains(char::is_control) {
         let message = format!("Write one line of at most {LABEL_MAX_CHARS} characters.");
         return Err(Problem::invalid(message).at("label"));
     }
+    if let Some(choices) = KeyChoices::posted(visit).await? {
+        let key = Box::pin(choices.create(visit, user, label)).await?;
+        return reveal(visit, user, &key, false).await;
+    }
     let (_, made) = iam.create_key(&actor, user, label).await.map_err(|error| match error {
         IamError::LimitExceeded(_) => {
-            Problem::of_kind(error.kind(), format!("{error}. Delete a key first."))
+            let message = format!(
+                "There are already {} or more keys. Delete a key first, or give the new one an expiry or a policy.",
+                iam::quotas::KEYS_PER_USER.max
+            );
+            Problem::of_kind(error.kind(), message)
         }
         other => other.into(),
     })?;

@@ -5,9 +5,10 @@
 mod client_settings;
 pub(super) mod documents;
 mod explain;
-mod grants;
+pub(super) mod grants;
 mod groups;
 mod holders;
+mod key_limits;
 mod keys;
 mod listing;
 mod policies;
@@ -56,6 +57,8 @@ const USER_FORMS: &[FormAction] = &[
     FormAction::new("RemoveUserPassword", "The password was removed.", |v| {
         Box::pin(users::remove_password(v))
     }),
+    FormAction::new("DisableUser", "The user was disabled.", |v| Box::pin(users::disable(v))),
+    FormAction::new("EnableUser", "The user was enabled.", |v| Box::pin(users::enable(v))),
     FormAction::new("DeleteUser", "The user was deleted.", |v| Box::pin(users::delete(v))),
 ];
 
@@ -80,7 +83,7 @@ const POLICIES_FORMS: &[FormAction] =
 
 const POLICY_FORMS: &[FormAction] = &[
     FormAction::new("EditPolicy", SAVED, |v| Box::pin(policies::edit(v))),
-    FormAction::new("RestorePolicy", "The version is now in force.", |v| {
+    FormAction::new("RestorePolicy", "This version is now the current one.", |v| {
         Box::pin(policies::restore(v))
     }),
     FormAction::new("DeletePolicy", DELETED, |v| Box::pin(policies::delete(v))),

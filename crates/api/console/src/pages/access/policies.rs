@@ -15,6 +15,9 @@ use crate::problem::{Problem, UnlessDenied as _};
 use crate::reply::{Link, Outcome, Reply};
 use crate::visit::Visit;
 
+const OFFERS: &[&str] =
+    &["iam:CreatePolicyVersion", "iam:SetDefaultPolicyVersion", "iam:DeletePolicy"];
+
 pub(super) async fn list(visit: &Visit) -> Outcome {
     let ((iam, actor), mut paging) = (visit.iam()?, Paging::of(visit));
     let only = |is_canned| PolicyFilter { is_canned: Some(is_canned), ..PolicyFilter::default() };
@@ -25,8 +28,15 @@ pub(super) async fn list(visit: &Visit) -> Outcome {
         built_in = iam.list_policies(&actor, &only(true), &PageRequest::all()).await?.items;
         built_in.retain(|(policy, _)| paging.matches(&policy.head().name));
     }
+    let may_create =
+        visit.may("iam:CreatePolicy", &holders::any_arn(visit, EntityKind::Policy)?).await?;
     let rows = |policies: Vec<_>| Vec::from_iter(policies.iter().map(summary));
-    let data = json!({ "own": own.map(rows), "built_in": rows(built_in), "paging": paging });
+    let data = json!({
+        "own": own.map(rows),
+        "built_in": rows(built_in),
+        "paging": paging,
+        "may_create": may_create,
+    });
     Reply::page("access/policies.html", data)
 }
 
@@ -88,6 +98,7 @@ pub(super) async fn show(visit: &Visit) -> Outcome {
     let shown = holders.iter().flatten().take(PAGE_ROWS).map(|it| (it.kind.word(), &it.head.name));
     let data = json!({
         "policy": summary(&policy),
+        "may": visit.may_each(OFFERS, &policy.0.arn).await?,
         "document": in_force.map(|(version, _)| ShownDocument::new(visit, &version.text)),
         "versions": versions,
         "holders": Vec::from_iter(shown),

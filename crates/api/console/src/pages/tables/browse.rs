@@ -5,7 +5,7 @@
 use serde_json::{Value, json};
 
 use super::grid;
-use super::shape::{KeySchema, TableClient, list_of};
+use super::shape::{KeySchema, TableClient, list_of, table_arn};
 use crate::fields::Fields;
 use crate::problem::{Problem, UnlessDenied as _};
 use crate::reply::{Link, Outcome, Reply};
@@ -37,6 +37,7 @@ pub(super) async fn show(visit: &Visit) -> Outcome {
         "table": table.name,
         "shape": shape,
         "keys": keys,
+        "may_put": visit.may("dynamodb:PutItem", &table_arn(visit, table.name)?).await?,
         "asked": Value::from_iter(PARAMETERS.map(|name| (name, query.text(name)))),
         "grid": grid::of(list_of(&reply["Items"]), own_keys, index),
         "is_denied": refusal.as_ref().is_some_and(Problem::is_denied),

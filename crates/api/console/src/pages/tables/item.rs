@@ -4,13 +4,14 @@ use http::StatusCode;
 use serde_json::{Value, json};
 
 use super::item_text::{self, summary, write_plain, write_typed};
-use super::shape::{TableClient, TypedItem};
+use super::shape::{TableClient, TypedItem, table_arn};
 use crate::pages::buckets::stored::fingerprint;
 use crate::problem::{Problem, UnlessDenied as _};
 use crate::reply::{Link, Outcome, Reply};
 use crate::visit::Visit;
 
 const CONDITION_FAILED: &str = "ConditionalCheckFailedException";
+const OFFERS: &[&str] = &["dynamodb:PutItem", "dynamodb:UpdateItem", "dynamodb:DeleteItem"];
 
 /// The key in the URL, as typed JSON.
 fn asked_key(visit: &Visit) -> Result<TypedItem, Problem> {
@@ -53,6 +54,7 @@ pub(super) async fn show(visit: &Visit) -> Outcome {
     let mut data = editor(visit, stored.as_ref().unwrap_or(&key), &names);
     data["label"] = names.iter().filter_map(|name| key.get(*name)).map(summary).collect();
     data["seen"] = stored.map(|item| fingerprint(&json!(item))).into();
+    data["may"] = json!(visit.may_each(OFFERS, &table_arn(visit, table.name)?).await?);
     Reply::page("tables/item.html", data)
 }
 
@@ -71,6 +73,7 @@ pub(super) async fn show_new(visit: &Visit) -> Outcome {
     let names: Vec<_> = keys.all().map(|part| part.name.as_str()).collect();
     let mut data = editor(visit, &item, &names);
     data["label"] = Value::Null;
+    data["may"] = json!(visit.may_each(OFFERS, &table_arn(visit, table.name)?).await?);
     Reply::page("tables/item.html", data)
 }
 

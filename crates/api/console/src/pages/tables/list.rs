@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::json;
 use types::TableName;
 
-use super::shape::{TableClient, list_of, text_of, typed_index, typed_keys, typed_name};
+use super::shape::{TableClient, list_of, table_arn, text_of, typed_index, typed_keys, typed_name};
 use crate::faces::FaceClient;
 use crate::pages::buckets::listing::{CANDIDATES_MAX, ListPage, named_resources};
 use crate::problem::{Problem, UnlessDenied as _};
@@ -15,6 +15,7 @@ use crate::visit::Visit;
 const PAGE_ROWS: usize = 25;
 /// The most tables that the page searches.
 const TABLES_MAX: usize = 10_000;
+const CHOICES_MAX: usize = 1000;
 
 pub(super) async fn show(visit: &Visit) -> Outcome {
     if let Some(name) = visit.query.optional("open") {
@@ -44,10 +45,17 @@ pub(super) async fn show(visit: &Visit) -> Outcome {
         "count": count,
         "search": search,
         "may_list": may_list,
+        "may_create": visit.may("dynamodb:CreateTable", &table_arn(visit, "*")?).await?,
         "is_partial": count >= TABLES_MAX,
         "endpoint": endpoint,
     });
     Reply::page("tables/list.html", data)
+}
+
+/// The choices of a form; `None` if the visitor may not list the tables, or if they are too many for a list.
+pub(super) async fn table_choices(visit: &Visit) -> Result<Option<Vec<String>>, Problem> {
+    let names = all_tables(&visit.client()?).await.unless_denied()?;
+    Ok(names.filter(|names| names.len() <= CHOICES_MAX))
 }
 
 async fn all_tables(client: &FaceClient) -> Result<Vec<String>, Problem> {

@@ -1,7 +1,11 @@
-//! The pages on tables: their list, their items, PartiQL and their settings. All speak DynamoDB's API.
+//! The pages on tables: their list, their items, PartiQL, their settings, and their backups, exports and imports. All speak DynamoDB's API.
 
+mod backups;
 mod browse;
+mod exports;
 mod grid;
+mod history;
+mod imports;
 mod item;
 mod item_text;
 mod list;
@@ -19,6 +23,20 @@ const LIST: &[FormAction] = actions! {
     "CreateTable" "The table was created." list::create;
 };
 
+const BACKUPS: &[FormAction] = actions! {
+    "BackUpChosenTable" "The backup has started." backups::create_of_chosen;
+    "RestoreTableBackup" "The restore has started." backups::restore;
+    "DeleteTableBackup" "The backup was deleted." backups::delete;
+};
+
+const EXPORTS: &[FormAction] = actions! {
+    "ExportTable" "The export has started." exports::create;
+};
+
+const IMPORT: &[FormAction] = actions! {
+    "ImportTable" "The import has started." imports::create;
+};
+
 const NEW_ITEM: &[FormAction] = actions! {
     "CreateItem" "The item was created." item::create;
 };
@@ -33,14 +51,12 @@ const PARTIQL: &[FormAction] = actions! {
 };
 
 const SETTINGS: &[FormAction] = actions! {
-    "CreateIndex" "The index was created. It answers once it has read all items." settings::create_index;
+    "CreateIndex" "The index was created. You can query it once it is built." settings::create_index;
     "DeleteIndex" "The index was deleted." settings::delete_index;
     "SetTimeToLive" "The time to live was saved." settings::set_time_to_live;
     "SetTableRecovery" "Point-in-time recovery was saved." recovery::set;
-    "RestoreTableToTime" "The new table is being filled." recovery::restore_to_time;
-    "CreateTableBackup" "The backup has begun." recovery::create_backup;
-    "RestoreTableBackup" "The new table is being filled." recovery::restore_backup;
-    "DeleteTableBackup" "The backup was deleted." recovery::delete_backup;
+    "RestoreTableToTime" "The restore has started." recovery::restore_to_time;
+    "CreateTableBackup" "The backup has started." backups::create;
     "SetTableProtection" "The deletion protection was saved." settings::set_protection;
     "DeleteTable" "The table was deleted." settings::delete_table;
 };
@@ -55,6 +71,11 @@ pub(super) static SECTION: MenuSection = MenuSection {
     name: "tables",
     routes: &[
         page!("/tables", "Tables", list::show, LIST),
+        // No table can have the name `-`.
+        page!("/tables/-/backups", "TableBackups", backups::show, BACKUPS),
+        page!("/tables/-/exports", "TableExports", exports::show, EXPORTS),
+        page!("/tables/-/imports", "TableImports", imports::show, &[]),
+        page!("/tables/-/import", "NewTableImport", imports::show_form, IMPORT),
         page!("/tables/{table}", "TableItems", browse::show, &[]),
         page!("/tables/{table}/new", "NewTableItem", item::show_new, NEW_ITEM),
         page!("/tables/{table}/item", "TableItem", item::show, ITEM),
@@ -70,5 +91,14 @@ pub(super) static SECTION: MenuSection = MenuSection {
         "templates/tables/partiql.html",
         "templates/tables/settings.html",
         "templates/tables/recovery.html",
+        "templates/tables/section.html",
+        "templates/tables/transfers.html",
+        "templates/tables/backups.html",
+        "templates/tables/exports.html",
+        "templates/tables/imports.html",
+        "templates/tables/import.html",
+        "templates/moment.html",
+        "assets/tables.css",
+        "assets/moment.js",
     ],
 };

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::grid;
-use super::shape::{TableClient, list_of};
+use super::shape::{TableClient, list_of, reworded};
 use crate::problem::UnlessDenied as _;
 use crate::reply::{Outcome, Reply};
 use crate::visit::Visit;
@@ -25,7 +25,7 @@ pub(super) async fn run(visit: &Visit) -> Outcome {
     for _ in 0..STEPS_MAX {
         let input = json!({ "Statement": statement, "Limit": STEP_ITEMS, "NextToken": token });
         let reply = Box::pin(client.dynamodb("ExecuteStatement", &input)).await;
-        let mut reply = reply.map_err(|problem| problem.at("statement"))?;
+        let mut reply = reply.map_err(|problem| reworded(problem).at("statement"))?;
         bytes += reply["Items"].to_string().len();
         items.extend_from_slice(list_of(&reply["Items"]));
         token = reply["NextToken"].take();

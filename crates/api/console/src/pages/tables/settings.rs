@@ -3,10 +3,19 @@
 use serde_json::json;
 
 use super::recovery;
-use super::shape::{TableClient, list_of, typed_index};
+use super::shape::{TableClient, list_of, table_arn, typed_index};
 use crate::problem::{Problem, UnlessDenied as _};
 use crate::reply::{Link, Outcome, Reply};
 use crate::visit::Visit;
+
+const OFFERS: &[&str] = &[
+    "dynamodb:UpdateTable",
+    "dynamodb:UpdateTimeToLive",
+    "dynamodb:UpdateContinuousBackups",
+    "dynamodb:RestoreTableToPointInTime",
+    "dynamodb:CreateBackup",
+    "dynamodb:DeleteTable",
+];
 
 pub(super) async fn show(visit: &Visit) -> Outcome {
     let table = TableClient::of(visit)?;
@@ -17,7 +26,8 @@ pub(super) async fn show(visit: &Visit) -> Outcome {
         "table": table.name,
         "shape": shape,
         "expiry": expiry.as_ref().map(|reply| &reply["TimeToLiveDescription"]),
-        "recovery": Box::pin(recovery::view(&table)).await?,
+        "recovery": Box::pin(recovery::view(visit, &table)).await?,
+        "may": visit.may_each(OFFERS, &table_arn(visit, table.name)?).await?,
         "endpoint": endpoint,
     });
     Reply::page("tables/settings.html", data)

@@ -8,6 +8,9 @@ use crate::fields::Fields;
 use crate::problem::Problem;
 use crate::visit::Visit;
 
+const NAME_RULE: &str =
+    "Use 3 to 255 letters, digits, underscores, dots and hyphens, without spaces.";
+
 /// Attributes in DynamoDB's typed JSON.
 pub(super) type TypedItem = Map<String, Value>;
 
@@ -56,6 +59,26 @@ pub(super) fn text_of(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
+/// `table` is a name, or the ARN of another tenant's table.
+pub(super) fn table_arn(visit: &Visit, table: &str) -> Result<String, Problem> {
+    if table.starts_with("arn:") {
+        return Ok(table.to_owned());
+    }
+    let region = visit.config.control.gate.region();
+    Ok(format!("arn:aws:dynamodb:{region}:{}:table/{table}", visit.login()?.who.account))
+}
+
+/// Replaces DynamoDB's refusal of a malformed name, which quotes a regular expression.
+pub(super) fn reworded(problem: Problem) -> Problem {
+    let is_about = |member: &str| problem.message.contains(&format!("at '{member}' failed"));
+    let noun = match (is_about("tableName"), is_about("indexName")) {
+        (true, _) => "table",
+        (_, true) => "index",
+        _ => return problem,
+    };
+    Problem { message: format!("The name of the {noun} is not valid. {NAME_RULE}"), ..problem }
+}
+
 impl<'a> TableClient<'a> {
     pub(super) fn of(visit: &'a Visit) -> Result<Self, Problem> {
         Ok(Self { client: visit.client()?, name: visit.path.text("table") })
@@ -63,7 +86,7 @@ impl<'a> TableClient<'a> {
 
     pub(super) async fn call(&self, operation: &str, mut input: Value) -> Result<Value, Problem> {
         input["TableName"] = self.name.into();
-        Box::pin(self.client.dynamodb(operation, &input)).await
+        Box::pin(self.client.dynamodb(operation, &input)).await.map_err(reworded)
     }
 
     pub(super) async fn describe(&self) -> Result<TableShape, Problem> {
@@ -156,9 +179,8 @@ pub(super) fn typed_index(form: &Fields, definitions: &mut Vec<Value>) -> Result
     }))
 }
 
-/// Tables and indexes share the rule for names.
+/// Tables, indexes and backups share the rule for names.
 pub(super) fn typed_name<'a>(form: &'a Fields, field: &str) -> Result<&'a str, Problem> {
     let name = form.required(field)?;
-    let rule = "Use 3 to 255 letters, digits, underscores, dots and hyphens.";
-    types::TableName::new(name).map(|_| name).map_err(|_| Problem::invalid(rule).at(field))
+    types::TableName::new(name).map(|_| name).map_err(|_| Problem::invalid(NAME_RULE).at(field))
 }

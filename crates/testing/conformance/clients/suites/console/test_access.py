@@ -3,10 +3,13 @@
 import configparser
 import json
 import subprocess
+import time
 from typing import Any
 
+from botocore.exceptions import ClientError
 from harness.console.harness import (
     ENDPOINT,
+    ROOT,
     ConsoleCase,
     Identity,
     Page,
@@ -18,7 +21,9 @@ from harness.console.harness import (
     new_tenant,
     new_user,
     unique,
+    wait_for,
 )
+from suites.console.test_table_copies import offers
 
 PASSWORD = "correct horse"
 
@@ -113,7 +118,7 @@ class Users(AccessCase):
 
     def test_a_denied_step_undoes_the_earlier_ones(self) -> None:
         clerk = Visitor(new_user(unique("n"), allow("iam:*"), deny("iam:CreateAccessKey", "*")))
-        page = clerk.submit("/access", "CreateUser", name=self.name, password=PASSWORD, grant="read-all", key="on")
+        page = clerk.post("/access", "CreateUser", name=self.name, password=PASSWORD, grant="read-all", key="on")
         self.assert_refused(page, says="The user was not created")
         self.assert_gone(self.iam.get_user, UserName=self.name)
 
@@ -132,8 +137,8 @@ class Users(AccessCase):
         self.iam.attach_user_policy(UserName=self.name, PolicyArn="arn:aws:iam::aws:policy/readonly")
         self.iam.create_login_profile(UserName=self.name, Password=PASSWORD)
         clerk = Visitor(new_user(unique("n"), allow("iam:*"), deny("iam:DeleteUser", "*")))
-        page = self.assert_refused(clerk.submit(self.user_page, "DeleteUser"), says="iam:DeleteUser")
-        self.assertIn(key.key_id, page.text_of("DeleteUser"))
+        self.assert_refused(clerk.post(self.user_page, "DeleteUser"), says="iam:DeleteUser")
+        self.assertIn(key.key_id, self.console.get(self.user_page).text_of("DeleteUser"))
         client("s3", key).list_buckets()
         self.assert_done(self.console.submit(self.user_page, "DeleteUser"))
         self.assert_gone(self.iam.get_user, UserName=self.name)
@@ -189,7 +194,101 @@ class Keys(AccessCase):
             link("/access/group", name="g"),
         ]:
             self.assert_shows(visitor.get(path), "You may not")
-        self.assert_refused(visitor.submit("/access/keys", "CreateOwnKey"), says="iam:CreateAccessKey")
+        self.assert_refused(visitor.post("/access/keys", "CreateOwnKey"), says="iam:CreateAccessKey")
+
+
+class LimitedKeys(AccessCase):
+    def key_ids(self) -> list[str]:
+        return [it["AccessKeyId"] for it in self.iam.list_access_keys(UserName=self.name)["AccessKeyMetadata"]]
+
+    def test_a_written_policy_gives_no_more_than_the_owner_has(self) -> None:
+        self.put("k", b"x")
+        new_user(self.name, allow(["s3:GetObject", "s3:ListBucket"]))
+        written = policy(allow(["s3:GetObject", "s3:PutObject"]))
+        key = shown_key(self.console.submit(self.user_page, "CreateUserKey", grant="written", document=written, expiry="7"))
+        s3 = client("s3", key)
+        s3.get_object(Bucket=self.bucket, Key="k")
+        with self.refused(403, "AccessDenied"):
+            s3.put_object(Bucket=self.bucket, Key="k")
+        with self.refused(403, "AccessDenied"):
+            s3.list_objects_v2(Bucket=self.bucket)
+        self.assert_shows(self.console.get(self.user_page), "Limited by its own policy · Expires", '"s3:PutObject"', "Never expires")
+
+    def test_a_key_stops_at_its_expiry(self) -> None:
+        new_user(self.name, allow("s3:*"))
+        end = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(time.time() + 2))
+        key = shown_key(self.console.post(self.user_page, "CreateUserKey", expiry="time", time=end))
+        wait_for(lambda: "Expired" in self.console.get(self.user_page).text, "the expiry")
+        with self.assertRaises(ClientError):
+            client("s3", key).list_buckets()
+
+    def test_a_refused_form_creates_no_key(self) -> None:
+        taken = new_user(self.name).key_id
+        for field, fields in [
+            ("id", {"id": "two words"}),
+            ("id", {"id": taken}),
+            ("id", {"id": ROOT.key_id}),
+            ("bucket", {"grant": "read"}),
+            ("document", {"grant": "written", "document": "{"}),
+            ("document", {"grant": "written", "document": ""}),
+            ("time", {"expiry": "time"}),
+            ("time", {"expiry": "time", "time": "2001-01-01T00:00"}),
+            ("expiry", {"expiry": "0"}),
+        ]:
+            self.assert_refused(self.console.submit(self.user_page, "CreateUserKey", fields), field)
+        self.assert_refused(self.console.post(self.user_page, "CreateUserKey", grant="administrator"))
+        self.assertEqual(self.key_ids(), [taken])
+
+    def test_the_console_refuses_what_the_service_accounts_of_mc_refuse(self) -> None:
+        own = new_user(self.name, allow("iam:*"))
+        limited = shown_key(self.console.submit(self.user_page, "CreateUserKey", expiry="1"))
+        self.assert_refused(Visitor().post("/sign-in", "SignInWithKey", access_key=limited.key_id, secret_key=limited.secret), says="cannot sign in")
+        on_user = f"arn:aws:iam::*:user/{self.name}"
+        without_own_keys = Visitor(new_user(unique("n"), allow("iam:*", on_user)))
+        without_reading = Visitor(new_user(unique("n"), allow("iam:*AccessKey*")))
+        before = self.key_ids()
+        for visitor in (without_own_keys, without_reading):
+            self.assertEqual(visitor.get(self.user_page).dom.all(name="expiry"), [])
+            self.assertEqual(visitor.post(self.user_page, "CreateUserKey", expiry="365").status, 403)
+        self.assertEqual(self.key_ids(), before)
+        shown_key(Visitor(own).submit("/access/keys", "CreateOwnKey", expiry="365"))
+
+    def test_a_reader_sees_its_keys_and_is_offered_no_change(self) -> None:
+        key = new_user(self.name, allow(["iam:Get*", "iam:List*"]))
+        self.iam.create_group(GroupName=self.name)
+        self.iam.add_user_to_group(GroupName=self.name, UserName=self.name)
+        arn = self.iam.create_policy(PolicyName=self.name, PolicyDocument=policy(allow("s3:*")))["Policy"]["Arn"]
+        reader = Visitor(key)
+        self.assert_shows(reader.get("/access/keys"), key.key_id, "Never expires")
+        lists = ["/access", "/access/groups", "/access/policies", "/access/keys"]
+        for path in [*lists, self.user_page, link("/access/group", name=self.name), link("/access/policy", arn=arn)]:
+            self.assertEqual(offers(self.assert_shows(reader.get(path))), set(), path)
+
+
+class DisabledUsers(AccessCase):
+    def test_a_user_cannot_disable_itself_and_a_group_can_disable_it(self) -> None:
+        own = Visitor(new_user(self.name, allow("iam:*")))
+        self.assertNotIn("DisableUser", offers(own.get(self.user_page)))
+        self.assert_refused(own.post(self.user_page, "DisableUser"), says="signed in as")
+        page = self.assert_done(self.console.submit(self.user_page, "DisableUser"))
+        self.assertNotIn("minio-disabled", page.text)
+        self.assertEqual(own.get("/access").path, "/sign-in")
+        self.assertIn("minio-disabled", self.iam.list_user_policies(UserName=self.name)["PolicyNames"])
+        self.assert_done(self.console.submit(self.user_page, "EnableUser"))
+        self.assert_shows(self.console.get("/access", search=self.name), f"{self.name} Enabled")
+
+        self.iam.create_group(GroupName=self.name)
+        self.iam.add_user_to_group(GroupName=self.name, UserName=self.name)
+        self.iam.put_group_policy(GroupName=self.name, PolicyName="minio-disabled", PolicyDocument=policy(deny("*", "*")))
+        self.assert_shows(self.console.get("/access", search=self.name), f"{self.name} Disabled")
+        self.assertIn(f"Its group {self.name}", self.console.get(self.user_page).text_of("disabled"))
+
+    def test_the_hint_at_a_password_is_the_same_for_a_user_and_for_none(self) -> None:
+        self.iam.create_user(UserName=self.name)
+        self.iam.create_login_profile(UserName=self.name, Password=PASSWORD)
+        pages = [Visitor().post("/sign-in", "SignInWithKey", access_key=name, secret_key=PASSWORD) for name in (self.name, "absent")]
+        self.assertIn("sign in with your password", pages[0].links)
+        self.assertEqual(pages[0].html.replace(self.name, "absent"), pages[1].html)
 
 
 class Permissions(AccessCase):

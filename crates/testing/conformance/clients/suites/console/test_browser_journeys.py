@@ -4,6 +4,7 @@ The server is `serve` with five drives, on this machine. `dev` would refill an e
 """
 
 import contextlib
+import datetime
 import http.server
 import re
 import threading
@@ -12,7 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from harness.console.chromium import PLAIN_HOST, Tab, launch
-from harness.console.harness import CONSOLE, ROOT, Visitor, admin, client, data, exchange, main, unique, wait_for
+from harness.console.harness import CONSOLE, ENDPOINT, ROOT, Visitor, admin, client, data, exchange, main, unique, wait_for
 from playwright.sync_api import Browser, expect
 
 PASSWORD = "correct horse battery"
@@ -53,6 +54,14 @@ def new_bucket() -> str:
     name = unique("bucket")
     client("s3").create_bucket(Bucket=name)
     return name
+
+
+def open_dialog(tab: Tab, form: str) -> None:
+    tab.page.locator(f"[data-open='{form}']").first.click()
+
+
+def confirm(tab: Tab) -> None:
+    tab.follow(tab.page.locator("dialog[open] button.primary"))
 
 
 class Journeys(unittest.TestCase):
@@ -129,19 +138,20 @@ class Journeys(unittest.TestCase):
         tab.follow(tab.link(table))
         expect(tab.page.get_by_role("row").filter(has_text="lamp")).to_contain_text("grün")
 
-    def test_a_queue_is_created_used_and_purged(self) -> None:
+    def test_a_queue_is_created_used_purged_and_deleted(self) -> None:
         sqs, name, body = client("sqs"), unique("jobs"), "resize <b>&\n grün.jpg "
         tab = self.root_at("Queues")
         tab.button("Create queue").click()
         tab.field("name").fill(name)
         tab.follow(tab.button("Create"))
         url = sqs.get_queue_url(QueueName=name)["QueueUrl"]
+        expect(tab.page.locator(".copyable").first).to_have_text(url)
         tab.button("Send message").click()
         tab.field("body").fill(body)
         tab.follow(tab.button("Send"))
 
-        tab.button("Look at messages").click()
-        expect(tab.page.get_by_role("dialog")).to_contain_text("counts as a receipt")
+        tab.button("View messages").click()
+        expect(tab.page.get_by_role("dialog")).to_contain_text("raises its receive count")
         tab.follow(tab.button("Receive messages"))
         self.assertEqual(tab.page.locator("#received pre").text_content(), body)
         [message] = sqs.receive_message(QueueUrl=url, VisibilityTimeout=0, MessageSystemAttributeNames=["All"])["Messages"]
@@ -153,6 +163,77 @@ class Journeys(unittest.TestCase):
         expect(tab.page.locator("#notice")).to_be_visible()
         self.assertNotIn("Messages", sqs.receive_message(QueueUrl=url))
 
+        tab.button("Delete queue").click()
+        tab.field("confirm").fill(name)
+        tab.follow(tab.button("Delete queue"))
+        self.assertEqual(tab.path, "/queues")
+        self.assertRaises(sqs.exceptions.QueueDoesNotExist, sqs.get_queue_url, QueueName=name)
+
+    def test_a_form_returns_to_its_section_and_a_dialog_keeps_its_buttons_in_view(self) -> None:
+        name = unique("jobs")
+        client("sqs").create_queue(QueueName=name)
+        tab = self.new_tab()
+        tab.sign_in(ROOT)
+        tab.page.set_viewport_size({"width": 390, "height": 480})
+        tab.go(f"/queues/queue?name={name}")
+        tab.button("Change the settings").click()
+        tab.field("DelaySeconds").fill("901")
+        tab.follow(tab.button("Save"))
+        for shown in (tab.page.locator("#failure"), tab.button("Save"), tab.button("Cancel")):
+            expect(shown).to_be_in_viewport(ratio=1)
+
+        tab.field("DelaySeconds").fill("120")
+        tab.follow(tab.button("Save"))
+        section = tab.page.locator("section").filter(has_text="Visibility timeout")
+        expect(section.locator("#notice")).to_be_in_viewport(ratio=1)
+        expect(section).to_contain_text("2 minutes")
+
+    def test_a_time_names_the_zone_of_the_browser(self) -> None:
+        bucket = new_bucket()
+        client("s3").put_object(Bucket=bucket, Key="a", Body=b"")
+        written = client("s3").head_object(Bucket=bucket, Key="a")["LastModified"]
+        tab = Tab(self.browser, timezone_id="Asia/Kolkata")
+        self.addCleanup(tab.context.close)
+        tab.sign_in(ROOT)
+        tab.go(f"/buckets/{bucket}")
+        local = written.astimezone(datetime.timezone(datetime.timedelta(hours=5, minutes=30)))
+        expect(tab.page.locator("tbody time")).to_have_text(f"{local:%Y-%m-%d %H:%M} GMT+5:30")
+
+    def test_a_file_is_previewed_and_shared(self) -> None:
+        bucket = new_bucket()
+        client("s3").put_object(Bucket=bucket, Key="offer.txt", Body=b"ten lamps", ContentType="text/plain")
+        tab = self.root_at("Buckets")
+        tab.follow(tab.link(bucket))
+        tab.follow(tab.link("offer.txt"))
+        expect(tab.page.locator("#preview")).to_have_text("ten lamps")
+        open_dialog(tab, "ShareObject")
+        tab.field("seconds").select_option("900")
+        confirm(tab)
+        url = tab.page.locator("code").filter(has_text="X-Amz-Signature").inner_text()
+        self.assertIn("X-Amz-Expires=900", url)
+        self.assertEqual(exchange("GET", url, {}).body, b"ten lamps")
+
+    def test_a_lifecycle_rule_and_a_public_prefix_are_set(self) -> None:
+        s3, bucket = client("s3"), new_bucket()
+        for key in ("public/a", "private/a"):
+            s3.put_object(Bucket=bucket, Key=key, Body=b"text")
+        tab = self.root_at("Buckets")
+        tab.follow(tab.link(bucket))
+        tab.follow(tab.link("Settings"))
+        open_dialog(tab, "SaveLifecycleRule")
+        tab.field("prefix").fill("logs/")
+        tab.field("expire_days").fill("30")
+        confirm(tab)
+        expect(tab.page.locator("#notice")).to_be_in_viewport()
+        [rule] = s3.get_bucket_lifecycle_configuration(Bucket=bucket)["Rules"]
+        self.assertEqual((rule["Status"], rule["Filter"], rule["Expiration"]), ("Enabled", {"Prefix": "logs/"}, {"Days": 30}))
+
+        open_dialog(tab, "AllowPublicRead")
+        tab.field("prefix").fill("public/")
+        confirm(tab)
+        for key, status in (("public/a", 200), ("private/a", 403)):
+            self.assertEqual(exchange("GET", f"{ENDPOINT}/{bucket}/{key}", {}).status, status, key)
+
     def test_a_new_user_sees_only_its_bucket(self) -> None:
         own, other, name = new_bucket(), new_bucket(), unique("ann")
         for bucket in (own, other):
@@ -163,7 +244,7 @@ class Journeys(unittest.TestCase):
         dialog.get_by_label("Name", exact=True).fill(name)
         dialog.get_by_label("Password").fill(PASSWORD)
         dialog.get_by_label("Read and write one bucket").check()
-        dialog.get_by_label("Bucket", exact=True).fill(own)
+        dialog.get_by_label("Bucket", exact=True).select_option(own)
         tab.follow(tab.button("Create user"))
         expect(tab.page.get_by_role("heading", level=1)).to_have_text(name)
 
@@ -173,7 +254,7 @@ class Journeys(unittest.TestCase):
         tab.page.get_by_label("Password").fill(PASSWORD)
         tab.follow(tab.button("Sign in"))
         expect(tab.page.get_by_role("rowheader")).to_have_text([own])
-        expect(tab.link("Cluster")).to_have_count(0)
+        expect(tab.page.get_by_role("navigation", name="Sections").get_by_role("link")).to_have_text(["Buckets", "Access"])
         tab.follow(tab.link(own))
         expect(tab.link("report.txt")).to_be_visible()
         tab.follow(tab.link("Buckets"))
@@ -196,6 +277,7 @@ class Journeys(unittest.TestCase):
         expect(field).to_have_attribute("aria-invalid", "true")
         expect(field).to_have_accessible_description(re.compile("Use 3 to 63"))
         expect(tab.page.get_by_label("Keep versions")).to_be_checked()
+        expect(tab.page.get_by_text("Use 3 to 63")).to_have_count(1)
 
         tab.page.keyboard.press("Backspace")
         with tab.page.expect_navigation():

@@ -59,6 +59,8 @@ class Sites(unittest.TestCase):
             expect(first.page.locator("#read-only")).to_be_hidden()
             second = self.open(browser, round, pair.standby)
             self.assert_shows(second, "standby", "serves only reads", "Kept at this site", "invoices", "site promote")
+            for path in ("/tables", "/tables/-/backups", "/tables/-/import", "/access", "/access/groups", "/access/keys"):
+                self.assertEqual((second.go(path), second.page.locator("main [name=_action]").count()), (200, 0), path)
             second.go("/buckets")
             self.assert_shows(second, "banner", f"takes no writes: send them to the primary at {urls['A']}")
             second.follow(second.link("See both sites"))

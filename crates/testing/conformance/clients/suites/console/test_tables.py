@@ -143,7 +143,8 @@ class Tables(ConsoleCase):
         self.assert_shows(console.get(self.settings), "do not let you see")
         (shown,) = console.get(self.item).values("SaveItem")["item"]
         self.assert_done(console.submit(self.item, "SaveItem", item=shown.replace("old", "new")))
-        self.assertEqual(console.submit(self.item, "DeleteItem").status, 403)
+        seen = console.get(self.item).values("SaveItem")["seen"]
+        self.assertEqual(console.post(self.item, "DeleteItem", seen=seen).status, 403)
         self.assertEqual(self.stored()["note"], {"S": "new"})
 
 
