@@ -34,7 +34,10 @@ pub use engine::{Engine, EngineConfig, EngineMetrics, Shortage};
 pub use error::*;
 pub use expiry::PutLifecycleError;
 pub use lifecycle::ExpiryDate;
-pub use lost::{ByteLoss, LostPage, LostVersion, RefillError, RefillOutcome, ReplicaReport};
+pub use lost::{
+    ByteLoss, LostPage, LostVersion, RefillError, RefillOutcome, ReplicaReport, UnreadableCopy,
+    UnreadablePage,
+};
 pub use metadata::changes::{RequestOrigin, on_behalf_of};
 pub use metadata::counts::StoredAmount;
 pub use metadata::lock::LockError;

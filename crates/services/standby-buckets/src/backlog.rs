@@ -4,7 +4,7 @@
 //! change up to the cursor, except those of the failed slots in the [`Notes`], and those that their comparison has yet to reach.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use feed::FeedCursor;
@@ -14,10 +14,13 @@ use tenancy::site::SiteRecord;
 use types::{BucketId, Revision, UnixMillis, UploadId, VersionId};
 
 use crate::fault::Fault;
+use crate::losses::LostSlot;
 use crate::tuning::Tuning;
 
 /// A slot is reported when it has failed this often in a row.
 const ATTEMPTS_UNREPORTED: u32 = 3;
+/// See [`Backlog::recounted`]. Further ones may be counted twice after a restart.
+const RECOUNTED_MAX: usize = 4096;
 
 /// The stored state of a bucket's sender, as JSON.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -33,7 +36,8 @@ pub(crate) struct Notes {
     pub(crate) compared_at_ms: Option<UnixMillis>,
     pub(crate) comparison: Option<Comparison>,
     pub(crate) failed: Vec<FailedSlot>,
-    /// The failed slots that are only counted, and the cause of the last.
+    /// The failed slots that are only counted, and the cause of the last. The number is never too low. It is too high until
+    /// the next comparison if such a slot has changed again, or has arrived.
     pub(crate) unlisted: u64,
     pub(crate) unlisted_cause: String,
 }
@@ -48,7 +52,7 @@ pub(crate) struct Comparison {
     /// The versions that it has passed, and those that the bucket had at its start.
     pub(crate) done: u64,
     pub(crate) total: u64,
-    /// The failed slots that were only counted since its start.
+    /// The failed slots before its position that are only counted.
     pub(crate) unlisted: u64,
     pub(crate) has_customer_keys: bool,
 }
@@ -94,11 +98,15 @@ pub(crate) struct OpenSlot {
     pub(crate) latest: u64,
     /// Set if a comparison has opened it.
     pub(crate) is_compared: bool,
+    /// Set if the standby has lost the bytes of its version.
+    pub(crate) is_reported_lost: bool,
     /// The time at which it was first found empty, on the monotonic clock.
     pub(crate) empty_since: Option<Duration>,
     pub(crate) due_at: Duration,
     fault: Option<Fault>,
     failures: u32,
+    /// Set while it has one of the places for lasting failures.
+    is_listed: bool,
 }
 
 pub(crate) struct Backlog {
@@ -107,6 +115,8 @@ pub(crate) struct Backlog {
     /// The position behind the last entry that was read.
     pub(crate) read: FeedCursor,
     pub(crate) open: BTreeMap<SlotId, OpenSlot>,
+    /// The only counted slots that the comparison has met, but would meet again after a restart. Its count lacks them.
+    recounted: BTreeSet<SlotId>,
 }
 
 /// The failed slots of a bucket, for operators.
@@ -155,11 +165,22 @@ impl OpenSlot {
             since: None,
             latest: 0,
             is_compared: false,
+            is_reported_lost: false,
             empty_since: None,
             due_at: Duration::ZERO,
             fault: None,
             failures: 0,
+            is_listed: false,
         }
+    }
+
+    fn has_lasting_fault(&self) -> bool {
+        self.fault.as_ref().is_some_and(|fault| fault.is_lasting)
+    }
+
+    /// Whether neither an entry nor a comparison has named it.
+    fn is_only_lost(&self) -> bool {
+        self.is_reported_lost && self.since.is_none() && !self.is_compared
     }
 
     fn reported_fault(&self) -> Option<&Fault> {
@@ -197,11 +218,12 @@ impl Backlog {
             let slot = OpenSlot {
                 fault,
                 failures: ATTEMPTS_UNREPORTED,
+                is_listed: true,
                 ..OpenSlot::new(name, failed.evidence)
             };
             open.insert(SlotId::new(failed.key, name), slot);
         }
-        Self { notes, read, open }
+        Self { notes, read, open, recounted: BTreeSet::new() }
     }
 
     /// Forgets all slots and skips the feed up to `head`, because a comparison of `total` versions takes their place.
@@ -213,6 +235,7 @@ impl Backlog {
             self.notes.compared_at_ms = None;
         }
         self.open.clear();
+        self.recounted.clear();
         self.read = head;
         self.notes.unlisted = 0;
         self.notes.comparison = Some(Comparison::new(false, total));
@@ -274,12 +297,32 @@ impl Backlog {
         if is_lacking {
             slot.carriage = Carriage::InCall;
         }
-        if !self.is_copying() && slot.evidence == Evidence::Witnessed {
-            // An entry that was not read yet may still explain it.
-            slot.evidence = Evidence::Unexplained;
+        if !self.is_copying() {
+            // An entry that was not read yet may still explain it, and would count its failure a second time.
             slot.latest = head.count();
+            if slot.evidence == Evidence::Witnessed {
+                slot.evidence = Evidence::Unexplained;
+            }
         }
-        self.open.entry(SlotId::new(key, name)).or_insert(slot);
+        let open = self.open.entry(SlotId::new(key, name)).or_insert(slot);
+        open.is_compared |= open.is_only_lost();
+    }
+
+    /// Takes slots out of `lost`, until `most` such slots are under way.
+    pub(crate) fn take_losses(&mut self, lost: &mut Vec<LostSlot>, most: usize) {
+        let evidence = self.evidence();
+        let under_way = self.open.values().filter(|it| it.is_reported_lost && it.holds_back());
+        let mut room = most.saturating_sub(under_way.count());
+        lost.retain(|LostSlot { key, name }| {
+            let id = SlotId::new(key.clone(), *name);
+            if !self.open.contains_key(&id) {
+                let Some(left) = room.checked_sub(1) else { return true };
+                room = left;
+            }
+            let slot = self.open.entry(id).or_insert_with(|| OpenSlot::new(*name, evidence));
+            slot.is_reported_lost = true;
+            false
+        });
     }
 
     pub(crate) fn is_due(&self, slot: &OpenSlot, now: Duration) -> bool {
@@ -307,38 +350,70 @@ impl Backlog {
 
     /// Only counts the lasting failures beyond `most`, so that they cannot fill the window or the notes.
     pub(crate) fn forget_surplus(&mut self, most: usize) {
-        let is_lasting =
-            |slot: &OpenSlot| slot.fault.as_ref().is_some_and(|fault| fault.is_lasting);
-        let mut room = most;
-        let notes = &mut self.notes;
-        self.open.retain(|_, slot| {
-            if !is_lasting(slot) {
-                return true;
+        // A listed slot keeps its place, or a comparison would count the slots that trade places twice.
+        let listed = self.open.values().filter(|slot| slot.is_listed && slot.has_lasting_fault());
+        let mut room = most.saturating_sub(listed.count());
+        let mut surplus = Vec::new();
+        for (id, slot) in &mut self.open {
+            if !slot.has_lasting_fault() {
+                slot.is_listed = false;
+            } else if !slot.is_listed {
+                slot.is_listed = room > 0;
+                room = room.saturating_sub(1);
+                surplus.extend((!slot.is_listed).then(|| id.clone()));
             }
-            if let Some(left) = room.checked_sub(1) {
-                room = left;
-                return true;
+        }
+        for id in surplus {
+            // The search for losses reports its own slots, and opens them again.
+            if let Some(slot) = self.open.remove(&id).filter(|slot| !slot.is_only_lost()) {
+                self.count_unlisted(id, slot);
             }
-            notes.unlisted_cause = slot.fault.take().map(|fault| fault.cause).unwrap_or_default();
-            match &mut notes.comparison {
-                // It finds again those that were counted before.
-                Some(comparison) => {
-                    comparison.unlisted += 1;
-                    notes.unlisted = notes.unlisted.max(comparison.unlisted);
-                }
-                None => notes.unlisted += 1,
-            }
-            false
-        });
+        }
+        self.settle_recount();
     }
 
-    /// Ends a comparison that has read all pages and has no slot left, and returns it.
-    pub(crate) fn end_comparison(&mut self, now: UnixMillis) -> Option<Comparison> {
-        let has_slots = self.compared().next().is_some();
-        let ended = self.notes.comparison.take_if(|it| it.from.is_none() && !has_slots)?;
+    fn count_unlisted(&mut self, id: SlotId, slot: OpenSlot) {
+        let notes = &mut self.notes;
+        // A slot that only a comparison has opened is among those that were counted before.
+        if slot.since.is_some() || notes.comparison.is_none() {
+            notes.unlisted += 1;
+        }
+        notes.unlisted_cause = slot.fault.map(|fault| fault.cause).unwrap_or_default();
+        // The comparison finds the slots ahead of it by itself.
+        let is_passed = |it: &Comparison| it.from.as_ref().is_none_or(|(key, _)| id.key <= *key);
+        if notes.comparison.as_ref().is_some_and(is_passed) {
+            self.recounted.insert(id);
+        }
+    }
+
+    /// Adds those slots to the comparison's count that it would not meet again after a restart.
+    fn settle_recount(&mut self) {
+        let first_open = self.compared().next().map(|id| id.key.clone());
+        let Some(comparison) = &mut self.notes.comparison else { return };
+        let next_page = comparison.from.as_ref().map(|(key, _)| key);
+        let restart = first_open.iter().chain(next_page).min();
+        while let Some(first) = self.recounted.first()
+            && (restart.is_none_or(|key| first.key < *key) || self.recounted.len() > RECOUNTED_MAX)
+        {
+            self.recounted.pop_first();
+            comparison.unlisted += 1;
+        }
+        let found = comparison.unlisted + self.recounted.len() as u64;
+        self.notes.unlisted = self.notes.unlisted.max(found);
+    }
+
+    /// Whether a comparison has read all pages, and has no slot left.
+    pub(crate) fn is_comparison_at_end(&self) -> bool {
+        self.notes.comparison.as_ref().is_some_and(|it| it.from.is_none())
+            && self.compared().next().is_none()
+    }
+
+    /// Ends a comparison that is at its end.
+    pub(crate) fn end_comparison(&mut self, now: UnixMillis) {
+        self.settle_recount();
+        let Some(ended) = self.notes.comparison.take() else { return };
         self.notes.compared_at_ms = Some(now);
         self.notes.unlisted = ended.unlisted;
-        Some(ended)
     }
 
     pub(crate) fn failures(&self) -> Option<FailureSummary> {
@@ -357,7 +432,8 @@ impl Backlog {
     /// The notes that go with the cursor [`Self::done`].
     pub(crate) fn stored_notes(&self) -> Notes {
         let mut notes = self.notes.clone();
-        if let Some((comparison, first)) = notes.comparison.as_mut().zip(self.compared().next()) {
+        let first = self.compared().next().into_iter().chain(self.recounted.first()).min();
+        if let Some((comparison, first)) = notes.comparison.as_mut().zip(first) {
             comparison.continue_at(Some(RowPosition::before(first.key.clone())));
         }
         for (id, slot) in self.open.iter().filter(|(_, slot)| !slot.holds_back()) {

@@ -15,7 +15,7 @@ use types::Revision;
 use crate::backlog::{Backlog, Carriage, OpenSlot, SlotId};
 use crate::fault::Fault;
 use crate::line::{Budget, Line};
-use crate::wire;
+use crate::{restrictions, wire};
 
 const READS_AT_ONCE: usize = 32;
 const CALL_SLOTS_MAX: usize = 128;
@@ -58,10 +58,12 @@ enum Answer {
 type Answers = Vec<(SlotId, Answer)>;
 
 impl Delivery<'_> {
-    /// Returns whether it has met a version under a client's key.
-    pub(crate) async fn run(&self, backlog: &mut Backlog) -> Result<bool, Fault> {
+    pub(crate) async fn run(&self, backlog: &mut Backlog) -> Result<(), Fault> {
         let parcels = self.export_due(backlog).await;
-        let has_customer_keys = parcels.iter().any(|parcel| parcel.is_withheld);
+        // The flag comes first, because nothing names such a version again once its slot is closed.
+        if parcels.iter().any(|parcel| parcel.is_withheld) {
+            self.note_customer_keys(backlog).await?;
+        }
         let (mut stores, mut removals): (Vec<_>, Vec<_>) =
             parcels.into_iter().partition(|parcel| parcel.change.version.is_some());
         // Newer versions go first, and removals begin with the oldest, so that no older version shows as current in between.
@@ -71,8 +73,17 @@ impl Delivery<'_> {
         self.send(stores, backlog).await?;
         self.hold_removals(&mut removals, backlog);
         removals.sort_by(|one, other| one.id.cmp(&other.id));
-        self.send(removals, backlog).await?;
-        Ok(has_customer_keys)
+        self.send(removals, backlog).await
+    }
+
+    async fn note_customer_keys(&self, backlog: &mut Backlog) -> Result<(), Fault> {
+        if let Some(comparison) = &mut backlog.notes.comparison {
+            comparison.has_customer_keys = true;
+        }
+        if !self.bucket.flags.site.has_customer_keys {
+            self.line.handles.engine.note_customer_keys(self.bucket.id, true).await?;
+        }
+        Ok(())
     }
 
     /// Reads the oldest due slots, as far as their bodies fit into a round.
@@ -123,8 +134,14 @@ impl Delivery<'_> {
                 Carriage::Staged(stage) => Some(BodySource::Stage(stage)),
                 _ => None,
             };
-            let change =
-                SlotChange { key, name: slot.name, version, source, evidence: slot.evidence };
+            let change = SlotChange {
+                key,
+                name: slot.name,
+                version,
+                source,
+                evidence: slot.evidence,
+                is_reported_lost: slot.is_reported_lost,
+            };
             Ok(Parcel { id: id.clone(), change, carries, is_withheld })
         };
         let parcel = parcel.await;
@@ -226,7 +243,8 @@ impl Delivery<'_> {
         if slots.is_empty() {
             return Ok(answers);
         }
-        let call = wire::ApplyCall { address: self.address.clone(), slots };
+        let restrictions = restrictions::read(&*self.line.handles.kv, self.bucket.owner).await?;
+        let call = wire::ApplyCall { address: self.address.clone(), slots, restrictions };
         let reply: wire::ApplyReply = self.line.call(wire::APPLY, call).await?;
         if reply.slots.len() != sent.len() {
             return Err(wire::malformed("reply").into());

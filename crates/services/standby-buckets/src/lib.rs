@@ -11,6 +11,8 @@
 //! | `sender` | one step over all buckets; it starts a `round` for each that has work |
 //! | `backlog` | a bucket's open slots, and what is stored of them |
 //! | `comparison`, `delivery`, `transfer` | open slots; send them; send the bytes of large versions |
+//! | `losses` | finds the versions whose bytes the standby has lost, so that they are sent again |
+//! | `restrictions` | keeps a call from overtaking its tenant's public access block |
 //! | `line`, `wire`, `receiver` | make the calls; their messages; answer them |
 //!
 //! Not here: what a call does to the standby's records, and why a late one undoes nothing (`objects/src/site`).
@@ -24,6 +26,7 @@ mod line;
 mod losses;
 mod part;
 mod receiver;
+mod restrictions;
 mod round;
 mod sender;
 #[cfg(test)]

@@ -98,10 +98,12 @@ impl Line {
         let began = self.handles.now();
         let reply = self.link.call(wire::PART, name, body).await;
         let is_quick = self.handles.now() < began + QUICK_CALL;
+        // These wait for the standby's drives, and say nothing about the line.
+        let may_be_slow = [wire::JOIN, wire::LOSSES].contains(&name);
         let strain = self.handles.strain.load(Ordering::Relaxed);
         let strain = match (&reply, is_quick) {
             (Ok(_), true) => strain - 1,
-            (Err(LinkError::Unreachable(_)), false) if name != wire::JOIN => strain * 2,
+            (Err(LinkError::Unreachable(_)), false) if !may_be_slow => strain * 2,
             _ => strain,
         };
         self.handles.strain.store(strain.clamp(1, STRAIN_MAX), Ordering::Relaxed);

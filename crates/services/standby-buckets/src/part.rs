@@ -45,9 +45,10 @@ impl BucketsPart {
     }
 
     pub(crate) fn tuned(engine: Engine, kv: Arc<dyn Kv>, runtime: Runtime, tuning: Tuning) -> Self {
+        let handles = Arc::new(Handles::new(engine, kv, runtime, tuning));
         Self {
-            receiver: Receiver::new(engine.clone()),
-            handles: Arc::new(Handles::new(engine, kv, runtime, tuning)),
+            receiver: Receiver::new(handles.clone()),
+            handles,
             sender: Mutex::default(),
             sweeps_at: Mutex::default(),
         }

@@ -4,29 +4,30 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
-use objects::{BucketCopy, CopyAddress, Engine, SiteError, SlotOutcome, StageName};
+use objects::{BucketCopy, CopyAddress, SiteError, SlotOutcome, StageName};
 use standby::PartError;
 use tenancy::site::SiteRecord;
 use tokio::sync::Mutex;
 use types::{ErrorKind, Revision, limits};
 
 use crate::fault::{Fault, part_error};
-use crate::losses;
+use crate::line::Handles;
 use crate::wire::{self, decode, encode};
+use crate::{losses, restrictions};
 
 /// The keys of one call that are applied at once. Concurrent commits share a sync of the metadata store.
 const KEYS_AT_ONCE: usize = 64;
 const JOINS_AT_ONCE: usize = 8;
 
 pub(crate) struct Receiver {
-    engine: Engine,
+    handles: Arc<Handles>,
     /// A repeated join waits here for its first attempt, and then finds the work done.
     joins: [Arc<Mutex<()>>; JOINS_AT_ONCE],
 }
 
 impl Receiver {
-    pub(crate) fn new(engine: Engine) -> Self {
-        Self { engine, joins: Default::default() }
+    pub(crate) fn new(handles: Arc<Handles>) -> Self {
+        Self { handles, joins: Default::default() }
     }
 
     pub(crate) async fn receive(
@@ -44,7 +45,7 @@ impl Receiver {
             wire::STAGE => encode(&self.stage(site, decode(body)?).await?),
             wire::PIECE => encode(&self.piece(site, decode(body)?).await?),
             wire::JOIN => encode(&self.join(site, decode(body)?).await?),
-            wire::LOSSES => encode(&losses::find(&self.engine).await.map_err(part_error)?),
+            wire::LOSSES => encode(&losses::find(&self.handles, decode(body)?).await?),
             _ => {
                 let message = "this release does not know the call: upgrade the standby";
                 return Err(PartError::new(ErrorKind::NotImplemented, message));
@@ -53,11 +54,11 @@ impl Receiver {
     }
 
     async fn open(&self, site: &SiteRecord, address: CopyAddress) -> Result<BucketCopy, PartError> {
-        self.engine.open_copy(site, &address).await.map_err(part_error)
+        self.handles.engine.open_copy(site, &address).await.map_err(part_error)
     }
 
     async fn list(&self, site: &SiteRecord) -> Result<wire::ListReply, PartError> {
-        let followed = self.engine.list_followed(site).await.map_err(part_error)?;
+        let followed = self.handles.engine.list_followed(site).await.map_err(part_error)?;
         let buckets = followed.buckets.iter().map(|(name, id)| wire::Address::new(name, *id, None));
         Ok(wire::ListReply { ticket: followed.ticket.0, buckets: buckets.collect() })
     }
@@ -68,7 +69,11 @@ impl Receiver {
         address: wire::Address,
     ) -> Result<(), PartError> {
         let address = address.read()?;
-        self.engine.drop_followed(site, &address.name, address.identity).await.map_err(part_error)
+        self.handles
+            .engine
+            .drop_followed(site, &address.name, address.identity)
+            .await
+            .map_err(part_error)
     }
 
     async fn describe(
@@ -78,13 +83,16 @@ impl Receiver {
     ) -> Result<wire::DescribeReply, PartError> {
         let address = call.address.read()?;
         let as_of = address.as_of.ok_or_else(|| wire::malformed("revision"))?;
+        restrictions::require(&*self.handles.kv, &call.restrictions).await?;
         let ticket = Revision(call.ticket);
         let is_compared = call.is_compared;
         let sent = call.read()?;
-        match self.engine.follow_bucket(site, address.identity, as_of, ticket, &sent).await {
+        match self.handles.engine.follow_bucket(site, address.identity, as_of, ticket, &sent).await
+        {
             Ok(id) => {
                 if is_compared {
-                    let noted = self.engine.note_compared(site, &address.name, address.identity);
+                    let noted =
+                        self.handles.engine.note_compared(site, &address.name, address.identity);
                     noted.await.map_err(part_error)?;
                 }
                 Ok(wire::DescribeReply {
@@ -115,6 +123,7 @@ impl Receiver {
         site: &SiteRecord,
         call: wire::ApplyCall,
     ) -> Result<wire::ApplyReply, PartError> {
+        restrictions::require(&*self.handles.kv, &call.restrictions).await?;
         let copy = self.open(site, call.address.read_ordered()?).await?;
         let keys = call.slots.chunk_by(|one, other| one.key == other.key);
         let keys =

@@ -18,8 +18,9 @@ use crate::comparison::compare_page;
 use crate::delivery::Delivery;
 use crate::fault::Fault;
 use crate::line::{Handles, Line};
+use crate::losses::LostSlot;
 use crate::transfer::{Transfer, TransferEnd};
-use crate::wire;
+use crate::{restrictions, wire};
 
 const TRANSFERS_AT_ONCE: usize = 8;
 /// Beyond these, the newest sighting replaces the one before it.
@@ -122,6 +123,13 @@ impl BucketSender {
         self.update_report(bucket);
     }
 
+    /// Opens slots for the versions in `lost` as far as the window has room, and leaves the others there.
+    pub(crate) fn take_losses(&mut self, lost: &mut Vec<LostSlot>) {
+        if let Some(backlog) = &mut self.backlog {
+            backlog.take_losses(lost, self.window);
+        }
+    }
+
     /// Whether a round would do something now.
     pub(crate) fn has_work(&self, handles: &Handles, bucket: &SiteBucket) -> bool {
         let now = handles.now();
@@ -213,20 +221,22 @@ impl BucketSender {
             described: backlog.notes.described,
             window: *window,
         };
-        let mut has_customer_keys = delivery.run(backlog).await?;
+        let delivered = delivery.run(backlog).await;
         backlog.forget_surplus(handles.tuning.failed_max);
-        if let Some(comparison) = &mut backlog.notes.comparison {
-            comparison.has_customer_keys |= has_customer_keys;
-            has_customer_keys = comparison.has_customer_keys;
-        }
-        let ended = backlog.end_comparison(handles.runtime.clock.now());
-        if (has_customer_keys || ended.is_some())
+        delivered?;
+        let is_at_end = backlog.is_comparison_at_end();
+        // The flag comes first, because the comparison's end forgets what it has met.
+        if let Some(Comparison { has_customer_keys, .. }) = backlog.notes.comparison
+            && (has_customer_keys || is_at_end)
             && has_customer_keys != bucket.flags.site.has_customer_keys
         {
             handles.engine.note_customer_keys(bucket.id, has_customer_keys).await?;
         }
-        // The standby must learn of the end, because until then its bucket counts as unsent.
-        self.must_describe |= ended.is_some();
+        if is_at_end {
+            backlog.end_comparison(handles.runtime.clock.now());
+            // The standby must learn of the end, because until then its bucket counts as unsent.
+            self.must_describe = true;
+        }
         self.start_transfers(order);
         self.save(order).await
     }
@@ -405,6 +415,7 @@ async fn describe(order: &RoundOrder, backlog: &mut Backlog) -> Result<bool, Fau
     address.as_of = address.as_of.max(Some(revision.0));
     let mut call = wire::DescribeCall::new(address, *ticket, &description)?;
     call.is_compared = backlog.is_compared();
+    call.restrictions = restrictions::read(&*line.handles.kv, bucket.owner).await?;
     let reply: wire::DescribeReply = line.call(wire::DESCRIBE, call).await?;
     if reply.is_ticket_stale {
         return Ok(false);

@@ -110,9 +110,9 @@ impl Sender {
             survey = self.survey(line).await?;
             self.take_listing(reply, &survey, at);
         }
+        self.losses.advance(line, &survey);
         self.start_rounds(line, &survey, at);
         self.drop_surplus(line, at).await;
-        self.losses.refresh(line).await;
         let all = async {
             while let Some(joined) = self.rounds.join_next().await {
                 self.take_round(joined)?;
@@ -171,13 +171,13 @@ impl Sender {
         });
     }
 
-    fn track(&mut self, bucket: &SiteBucket) -> &mut Tracked {
+    fn track(&mut self, bucket: &SiteBucket) {
         let identity = bucket.identity().get();
         let is_at_standby =
             self.listing.as_ref().is_some_and(|it| it.identities.contains(&identity));
         let absent_at = self.surveyed_at.filter(|_| !is_at_standby);
         let new = || Tracked::Idle(Box::new(BucketSender::new(is_at_standby, absent_at)));
-        self.buckets.entry(bucket.id).or_insert_with(new)
+        self.buckets.entry(bucket.id).or_insert_with(new);
     }
 
     fn start_rounds(&mut self, line: &Line, survey: &BucketSurvey, at: Duration) {
@@ -185,8 +185,12 @@ impl Sender {
         let handles = &*line.handles;
         let mut due = Vec::new();
         for bucket in survey.buckets.iter().filter(is_sent) {
-            let Tracked::Idle(sender) = self.track(bucket) else { continue };
+            self.track(bucket);
+            let Some(Tracked::Idle(sender)) = self.buckets.get_mut(&bucket.id) else { continue };
             sender.observe(handles, bucket, at);
+            if let Some(lost) = self.losses.unsent_of(bucket) {
+                sender.take_losses(lost);
+            }
             if sender.has_work(handles, bucket) {
                 due.push((sender.rests_until, bucket));
             }
@@ -244,6 +248,8 @@ impl Sender {
         // `None` is the least of all.
         let complete_at =
             reports().map(|report| report.complete_at).fold(self.pruned_at, Option::min);
+        let now = line.handles.now();
+        let complete_at = complete_at.filter(|_| !self.losses.is_awaited(now));
         let unit = "versions of objects".to_owned();
         let copying = reports().any(|report| report.is_copying).then(|| CopyProgress {
             unit,
@@ -259,10 +265,10 @@ impl Sender {
         let has_more = !self.rounds.is_empty()
             || self.listing.as_ref().is_none_or(is_untried)
             || survey.buckets.iter().any(has_work);
-        SendProgress { complete_at, missing: self.missing(survey), copying, has_more }
+        SendProgress { complete_at, missing: self.missing(survey, now), copying, has_more }
     }
 
-    fn missing(&self, survey: &BucketSurvey) -> Vec<Shortfall> {
+    fn missing(&self, survey: &BucketSurvey, now: Duration) -> Vec<Shortfall> {
         let of_bucket = |what: &str, name: &str, cause: &str| Shortfall {
             what: what.to_owned(),
             place: format!("bucket {name}"),
@@ -273,7 +279,7 @@ impl Sender {
         let mut missing = Vec::from_iter(
             survey.damaged.iter().map(|it| of_bucket("changes", it.as_str(), damage)),
         );
-        missing.extend(self.losses.shortfalls().cloned());
+        missing.extend(self.losses.shortfalls(now));
         for (address, failure) in self.listing.iter().flat_map(|listing| &listing.surplus) {
             let refusal = failure.as_ref().filter(|fault| !fault.is_of_line);
             missing.extend(refusal.map(|it| of_bucket("the deletion", &address.name, &it.cause)));

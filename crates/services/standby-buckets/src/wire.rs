@@ -35,7 +35,7 @@ pub(crate) const STAGE: &str = "stage";
 pub(crate) const PIECE: &str = "piece";
 /// A [`PieceCall`] with a stage of chunks gives `()`.
 pub(crate) const JOIN: &str = "join";
-/// `()` gives a [`LossesReply`].
+/// A [`LossesCall`] gives a [`LossesReply`].
 pub(crate) const LOSSES: &str = "losses";
 
 /// By their numbers on the wire.
@@ -76,6 +76,9 @@ pub(crate) struct DescribeCall {
     /// Set if the standby's bucket is known to have no version that the primary never had.
     #[prost(bool, tag = "7")]
     pub(crate) is_compared: bool,
+    /// See [`crate::restrictions`].
+    #[prost(bytes = "vec", tag = "8")]
+    pub(crate) restrictions: Vec<u8>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -139,6 +142,8 @@ pub(crate) struct Slot {
     stage: Option<Vec<u8>>,
     #[prost(uint32, tag = "6")]
     evidence: u32,
+    #[prost(bool, tag = "7")]
+    is_reported_lost: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -148,6 +153,9 @@ pub(crate) struct ApplyCall {
     /// Neighbours with one key are applied in their order.
     #[prost(message, repeated, tag = "2")]
     pub(crate) slots: Vec<Slot>,
+    /// See [`crate::restrictions`].
+    #[prost(bytes = "vec", tag = "3")]
+    pub(crate) restrictions: Vec<u8>,
 }
 
 /// Without any of its fields it says that the standby needs the bytes.
@@ -211,20 +219,39 @@ pub(crate) struct PieceCall {
     pub(crate) chunks: Vec<u8>,
 }
 
-/// The bytes of one bucket that the standby knows it has lost.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct LossesCall {
+    /// The `next` of the last reply; `None` at the start of a search.
+    #[prost(bytes = "vec", optional, tag = "1")]
+    pub(crate) from: Option<Vec<u8>>,
+}
+
+/// A version whose bytes the standby cannot read.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Loss {
     #[prost(string, tag = "1")]
     pub(crate) bucket: String,
-    /// The owners of one lost blob, for people.
     #[prost(string, tag = "2")]
-    pub(crate) example: String,
+    pub(crate) key: String,
+    #[prost(string, tag = "3")]
+    pub(crate) name: String,
+    #[prost(fixed64, tag = "4")]
+    pub(crate) identity: u64,
+    /// Set if drives may return with the bytes.
+    #[prost(bool, tag = "5")]
+    pub(crate) is_offline: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct LossesReply {
     #[prost(message, repeated, tag = "1")]
     pub(crate) losses: Vec<Loss>,
+    /// `None` at the end of the search.
+    #[prost(bytes = "vec", optional, tag = "2")]
+    pub(crate) next: Option<Vec<u8>>,
+    /// A reason why the search may miss losses, for people.
+    #[prost(string, optional, tag = "3")]
+    pub(crate) doubt: Option<String>,
 }
 
 pub(crate) fn malformed(what: &str) -> PartError {
@@ -254,7 +281,7 @@ pub(crate) fn upload_id(bytes: &[u8]) -> Result<UploadId, PartError> {
     UploadId::from_slice(bytes).ok_or_else(|| malformed("stage"))
 }
 
-fn version_name(text: &str) -> Result<VersionName, PartError> {
+pub(crate) fn version_name(text: &str) -> Result<VersionName, PartError> {
     VersionName::parse(text).ok_or_else(|| malformed("name of a version"))
 }
 
@@ -295,6 +322,7 @@ impl DescribeCall {
             access: control::encode(&sent.access)?,
             has_tenant: sent.has_tenant,
             is_compared: false,
+            restrictions: Vec::new(),
         })
     }
 
@@ -360,6 +388,7 @@ impl Slot {
             name: change.name.to_string(),
             version: change.version.as_ref().map(Record::encode),
             evidence: evidence as u32,
+            is_reported_lost: change.is_reported_lost,
             ..Self::default()
         };
         match &change.source {
@@ -378,6 +407,7 @@ impl Slot {
             version: self.version.as_deref().map(record).transpose()?,
             source: stage.map(BodySource::Stage).or(self.bytes.clone().map(BodySource::Bytes)),
             evidence: *EVIDENCES.get(self.evidence as usize).unwrap_or(&Evidence::Unexplained),
+            is_reported_lost: self.is_reported_lost,
         })
     }
 }

@@ -1,8 +1,8 @@
 //! Versions whose records exist, but whose bytes lack more shards than the parity covers.
 //!
 //! `judge.rs` decides that for blobs, `listing.rs` finds such versions, and `refill.rs` gives them their bytes back.
-//! `filed.rs` finds the lost blobs that have repair tasks. `uploads.rs` aborts open uploads with such parts.
-//! Not here: getting the bytes from another site (crate `replication`).
+//! `filed.rs` finds those of a standby by their repair tasks. `uploads.rs` aborts open uploads with such parts.
+//! Not here: getting the bytes from another site (crates `replication` and `standby-buckets`).
 
 mod filed;
 mod judge;
@@ -26,6 +26,7 @@ use crate::engine::Engine;
 use crate::error::Failure;
 use crate::metadata::versions::StoredVersion;
 
+pub use filed::{UnreadableCopy, UnreadablePage};
 use judge::BlobState;
 pub use listing::{LostPage, LostVersion};
 pub use refill::{RefillError, RefillOutcome};

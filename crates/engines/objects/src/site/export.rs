@@ -85,7 +85,7 @@ pub(super) fn followed_settings() -> impl Iterator<Item = BucketSetting> {
     BucketSetting::ALL.into_iter().filter(move |which| !own.contains(which))
 }
 
-pub(super) fn has_customer_key(version: &Version) -> bool {
+pub(crate) fn has_customer_key(version: &Version) -> bool {
     let seal = version.object().and_then(|object| object.seal.as_ref());
     seal.is_some_and(|seal| seal.encryption == EncryptionInfo::Customer)
 }

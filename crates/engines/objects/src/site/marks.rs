@@ -14,7 +14,7 @@ use object_records::{Home, Record as _};
 use serde_json::Value;
 use tenancy::directory::{self, BucketEntry};
 use tenancy::site::SiteRecord;
-use types::{BucketId, BucketName, Revision, limits};
+use types::{AccountId, BucketId, BucketName, Revision, limits};
 
 use super::SiteError;
 use super::buckets::ticket_key;
@@ -34,6 +34,8 @@ pub struct SiteBucket {
     pub id: BucketId,
     /// Its name.
     pub name: BucketName,
+    /// Its tenant.
+    pub owner: AccountId,
     /// The flags of its record.
     pub flags: BucketFlags,
     /// The last change of its settings or its sharing.
@@ -122,6 +124,7 @@ impl Engine {
             survey.buckets.push(SiteBucket {
                 id: listed.id,
                 name,
+                owner: decoded.owner,
                 flags: decoded.flags,
                 settings_revision: record.revision.max(listed.revision),
                 head: FeedCursor::of_head(head.as_ref()),
@@ -301,14 +304,15 @@ impl Engine {
         let home = Home::of(bucket);
         kv::transact(&self.inner.runtime, || async {
             let [found] = self.look([bucket::key(home)]).await?;
-            let (mut record, mut ledger) = self.begin_change_past_fence(home, found)?;
+            let (mut record, ledger) = self.begin_change_past_fence(home, found)?;
             let facts = &mut record.flags.site;
             if facts.has_customer_keys == has_any || facts.mark == SiteMark::Alone {
                 return Ok(Some(()));
             }
             facts.has_customer_keys = has_any;
-            ledger.put(bucket::key(home), record.encode());
-            Ok(self.commit_once(ledger.finish()).await?.is_committed().then_some(()))
+            let mut batch = ledger.finish();
+            batch.put(bucket::key(home), record.encode()).frees_room();
+            Ok(self.commit_once(batch).await?.is_committed().then_some(()))
         })
         .await
     }

@@ -40,6 +40,7 @@ use types::{AccountId, BucketName, ErrorKind};
 
 pub use buckets::FollowedBuckets;
 pub use copy::{BucketCopy, CopyAddress};
+pub(crate) use export::has_customer_key;
 pub use export::{BucketDescription, ExportedSlot, SitePiece};
 pub use marks::{BucketSurvey, SiteBucket};
 pub use rows::{RowPage, RowPosition, VersionRow};

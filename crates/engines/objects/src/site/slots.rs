@@ -3,6 +3,8 @@
 //! No quota, default retention or default encryption applies: the primary has applied its own. A version is destroyed only
 //! when the primary has overwritten it. Every other one that leaves is [set aside](super::aside), with its lock.
 
+use std::sync::atomic::Ordering;
+
 use bucket_rules::ChangeKind;
 use bytes::Bytes;
 use kv::{Attempt, Batch};
@@ -42,6 +44,8 @@ pub struct SlotChange {
     pub source: Option<BodySource>,
     /// Decides what becomes of a version that the change displaces.
     pub evidence: Evidence,
+    /// Set if the standby has reported that it has lost the bytes. It then asks its drives, and takes new bytes in their place.
+    pub is_reported_lost: bool,
 }
 
 /// The bytes of a version.
@@ -129,6 +133,7 @@ impl SlotWork<'_> {
         let mut ledger = self.copy.ledger().caused_by(sent.replication().cause);
         if let Some(old) = &old
             && self.has_body(&old.version, sent).await?
+            && !self.has_lost(old).await?
         {
             return Box::pin(self.update(&key.bucket, old, sent, ledger)).await;
         }
@@ -147,7 +152,16 @@ impl SlotWork<'_> {
             Some(body) => self.committer.commit_body(ledger, &mut body.bytes).await?,
             None => self.committer.commit(ledger.finish()).await?,
         };
+        if self.change.is_reported_lost {
+            // Repair then looks at the lost blobs again, and counts them no more.
+            self.copy.engine.inner.upkeep.has_refilled.store(true, Ordering::Release);
+        }
         Ok(verdict.is_committed().then_some(SlotOutcome::Done))
+    }
+
+    /// Offline bytes count too, because this machine may know less about the drives than the one that has reported the loss.
+    async fn has_lost(&self, old: &StoredVersion) -> Result<bool, Failure> {
+        Ok(self.change.is_reported_lost && !self.copy.engine.loss_of(old).await?.is_empty())
     }
 
     async fn commit(&self, ledger: Ledger) -> Attempted {

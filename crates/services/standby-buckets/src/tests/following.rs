@@ -153,18 +153,20 @@ async fn unreadable_versions_are_named_and_leave_the_standbys_copies() {
         .set_enabled(account(), &key_name, false)
         .await
         .expect("disabled");
-    for _ in 0..2 {
-        // The count is a lower bound while a comparison finds them again.
+    // The count stays while comparisons find them again, and while new leaders continue those.
+    for look in 1..=60 {
         let missing = pair.send_all().await.missing;
         assert!(
-            matches!(&missing[..], [it] if it.count > Some(2) && it.cause.contains("disabled")),
+            matches!(&missing[..], [it] if it.count == Some(20) && it.cause.contains("disabled")),
             "{missing:?}"
         );
         assert_eq!(
             pair.standby.contents("photos").await,
             [("0".to_owned(), old.clone()), ("readable".to_owned(), old.clone())]
         );
-        pair.primary.change_leader();
+        if look % 7 == 0 {
+            pair.primary.change_leader();
+        }
     }
     pair.primary
         .engine

@@ -27,6 +27,8 @@ pub(super) enum Weather {
     Stormy,
     /// The calls of this name are delayed, and their sender gets an error.
     Delays(&'static str),
+    /// The calls of this name never end.
+    Hangs(&'static str),
 }
 
 #[derive(Default)]
@@ -58,6 +60,9 @@ impl PartCalls for TestLine {
         let call =
             Call { name: name.to_owned(), body, to: self.to.clone(), site: self.site.clone() };
         let lost = || LinkError::Unreachable("the line has lost the call".to_owned());
+        if matches!(self.state.lock().weather, Weather::Hangs(hanging) if hanging == name) {
+            return std::future::pending().await;
+        }
         let mut loses_reply = false;
         let mut overtaken = None;
         {
@@ -68,7 +73,7 @@ impl PartCalls for TestLine {
             let roll = match state.weather {
                 Weather::Stormy => self.dice.nonzero_u64() % 12,
                 Weather::Delays(delayed) if delayed == name => 0,
-                Weather::Clear | Weather::Delays(_) => u64::MAX,
+                Weather::Clear | Weather::Delays(_) | Weather::Hangs(_) => u64::MAX,
             };
             match roll {
                 0 => {

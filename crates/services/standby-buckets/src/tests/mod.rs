@@ -3,7 +3,9 @@
 mod following;
 mod keeping;
 mod line;
+mod losses;
 mod model;
+mod ordering;
 mod own_data;
 mod pair;
 mod site;

@@ -1,12 +1,7 @@
-//! What only one site has: snapshots, unsent versions, and bytes that the other has lost.
+//! What only one site has: snapshots and unsent versions.
 
-use object_records::object::Body;
-use object_records::repair::{self, Reason, Repair};
-use object_records::{Home, Record as _};
 use objects::*;
-use standby::{KeptCause, PartMode, SitePart as _};
-use tenancy::site::SiteRole;
-use types::UnixMillis;
+use standby::{KeptCause, SitePart as _};
 
 use super::line::Weather;
 use super::pair::Pair;
@@ -102,29 +97,4 @@ async fn a_recovery_has_what_was_deleted_while_versioning_was_suspended() {
     pair.standby.part.recover(&pair.only_kept().await, "rescued").await.expect("a recovery");
     assert_eq!(pair.standby.versions("rescued").await.len(), 2);
     assert_eq!(pair.standby.collect_and_check().await.blobs, 1);
-}
-
-#[tokio::test]
-async fn a_switchover_learns_of_the_bytes_that_the_standby_has_lost() {
-    let mut pair = versioned_pair().await;
-    pair.primary.put("photos", "key", &content(SMALL, 1)).await;
-    pair.catch_up().await;
-    let engine = &pair.standby.engine;
-    let mut layout = placement::Layout::empty();
-    layout.epoch += 1;
-    assert!(engine.set_layout(layout, erasure::Geometry::default_for(3)));
-    let lost = engine.lost_versions(None, None).await.expect("a page").versions;
-    let Body::Blob { home, blob } = &lost[0].object.body else { panic!("no blob") };
-    let task = Repair {
-        home: *home,
-        reason: Reason::Read,
-        missed: vec![0, 1, 2],
-        filed_at: UnixMillis(1),
-        copies: Vec::new(),
-    };
-    pair.standby.write_record(repair::key(Home::of(*home), 0, blob.id), task.encode()).await;
-
-    pair.primary.take_role(SiteRole::HandingOver, PartMode::Frozen).await;
-    let [missing] = pair.send_all().await.missing.try_into().expect("one shortfall");
-    assert!(missing.place.contains("photos") && missing.place.contains("key"), "{missing:?}");
 }

@@ -3,15 +3,18 @@
 use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use erasure::Geometry;
 use feed::{FeedKeeper, FeedStore, FeedTuning};
+use kv::interpose::{Interposed, Interposer};
 use kv::memory::Memory;
-use kv::{Batch, Key, Kv, control};
+use kv::{Batch, Key, Kv, KvError, Outcome, Write, control};
 use net::LocalTransport;
+use object_records::Record as _;
+use object_records::bucket::{self, Bucket};
 use objects::*;
 use placement::{Drive, DriveRole, DriveTier, Layout};
 use runtime::disk::SimDisk;
@@ -23,7 +26,7 @@ use tenancy::sharing::BucketAccess;
 use tenancy::site::{SiteRecord, SiteRole};
 use tenancy::{Authorized, BucketRef, Gate, ObjectRef, Principal, RequestContext};
 use types::{
-    AccessKeyId, AccountId, BucketName, DriveId, NodeId, ObjectKey, PartNumber, UnixMillis,
+    AccessKeyId, AccountId, BatchId, BucketName, DriveId, NodeId, ObjectKey, PartNumber, UnixMillis,
 };
 
 use crate::BucketsPart;
@@ -78,6 +81,34 @@ impl Clock for TestClock {
     }
 }
 
+/// Once armed, it refuses the next commit that notes a bucket's objects under clients' keys.
+#[derive(Default)]
+pub(super) struct FlagRefusal(AtomicBool);
+
+impl FlagRefusal {
+    pub(super) fn arm(&self) {
+        self.0.store(true, Ordering::SeqCst);
+    }
+
+    pub(super) fn is_armed(&self) -> bool {
+        self.0.load(Ordering::SeqCst)
+    }
+}
+
+#[async_trait::async_trait]
+impl Interposer for FlagRefusal {
+    async fn commit(&self, inner: &dyn Kv, id: BatchId, batch: Batch) -> Result<Outcome, KvError> {
+        let sets_flag = |write: &Write| {
+            matches!(write, Write::Put(key, value) if bucket::parse_key(key.as_bytes()).is_some()
+                && Bucket::decode(value).is_ok_and(|it| it.flags.site.has_customer_keys))
+        };
+        if batch.writes.iter().any(sets_flag) && self.0.swap(false, Ordering::SeqCst) {
+            return Err(KvError::Unavailable("the test refuses the commit".to_owned()));
+        }
+        inner.commit(id, batch).await
+    }
+}
+
 pub(super) struct Site {
     pub(super) engine: Engine,
     pub(super) kv: Arc<dyn Kv>,
@@ -86,6 +117,8 @@ pub(super) struct Site {
     pub(super) tuning: Tuning,
     pub(super) record: SiteRecord,
     pub(super) gate: Gate,
+    pub(super) drives: Arc<LocalTransport>,
+    pub(super) flag_refusal: Arc<FlagRefusal>,
     principal: Principal,
 }
 
@@ -154,10 +187,12 @@ impl Site {
     pub(super) async fn start(clock: Arc<TestClock>, seed: u64, tuning: Tuning) -> Self {
         let runtime = Runtime { clock, entropy: Arc::new(SimEntropy::new(seed)) };
         let kv: Arc<dyn Kv> = if seed.is_multiple_of(2) { Memory::new() } else { Memory::sliced() };
-        let (carrier, layout) = drives(&runtime, seed);
+        let flag_refusal = Arc::new(FlagRefusal::default());
+        let kv: Arc<dyn Kv> = Interposed::new(kv, flag_refusal.clone());
+        let (drives, layout) = drives(&runtime, seed);
         let config = EngineConfig {
             kv: kv.clone(),
-            carrier,
+            carrier: drives.clone(),
             layout,
             geometry: Geometry::new(2, 1).expect("a geometry"),
             throttle: Arc::new(Throttle::new(runtime.clock.clone(), 1.0)),
@@ -183,6 +218,8 @@ impl Site {
             kv,
             runtime,
             tuning,
+            drives,
+            flag_refusal,
         };
         site.write_record(control::VERSION.key(&[]).expect("a key"), r#"{"v":1,"uses":4}"#).await;
         site.engine.require_format_2("the test").await.expect("a finalized store");

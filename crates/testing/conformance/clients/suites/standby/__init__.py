@@ -2,6 +2,7 @@
 
     UC_BINARY=… python -m suites.standby.model --seed 0 --rounds 20
     UC_BINARY=… python -m suites.standby.mistakes restored_sites
+    UC_BINARY=… python -m suites.standby.lost_drives
 
 The `model` draws clients' `work`, background `traffic` and `accidents` from a seed. Its `ledger` has the acknowledged
 writes, and judges each `survey` of a site:
