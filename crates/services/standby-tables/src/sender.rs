@@ -119,7 +119,6 @@ impl Sender<'_> {
         };
         // A deletion that commits before a fence is in the log, so no step passes the fence without reporting it.
         deleting.follow(&log).map_err(part_error)?;
-        self.tables.forget_revived(&mut deleting).await.map_err(part_error)?;
         let through = log.through;
         if log.commits.is_empty() {
             memory.empty = position.through..through;
@@ -274,11 +273,15 @@ fn copying(replica: &Replica) -> Option<CopyProgress> {
 }
 
 fn missing_deletions(deleting: &DeletingTables) -> Vec<Shortfall> {
-    let shortfall = |table: &TableRef| Shortfall {
-        what: "the deletion".to_owned(),
+    let shortfall = |table: &TableRef| {
+        Shortfall {
+        what: "the end of the deletion".to_owned(),
         place: format!("table {} of account {}", table.name, table.owner),
         count: None,
-        cause: "it follows when the table's last backup is complete".to_owned(),
+        cause: "it follows when the table's last backup is complete. A promotion before then deletes the table, and \
+                `undercroft site kept` lists it in place of that backup"
+            .to_owned(),
+    }
     };
     let mut missing: Vec<_> = deleting.places().map(shortfall).collect();
     missing.sort_by(|one, other| one.place.cmp(&other.place));

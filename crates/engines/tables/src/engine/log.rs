@@ -212,7 +212,12 @@ impl Engine {
         // A cut that a gap has ended may report late. It must not decide a deletion that began meanwhile.
         let settings = &known.table.settings;
         let is_last = settings.log.iter().flat_map(|log| &log.cuts).all(|cut| *cut == id);
-        let batch = if is_last && is_complete && settings.phase == Some(TablePhase::Deleting) {
+        let ends_deletion = is_last && settings.phase == Some(TablePhase::Deleting);
+        if ends_deletion {
+            // Behind a fence neither outcome is logged, so the standby would go on with a table that is being deleted.
+            known.table.require_writable()?;
+        }
+        let batch = if ends_deletion && is_complete {
             known.removal(batch)?
         } else {
             known.rewrite(batch, |log, settings| {

@@ -62,7 +62,7 @@ pub(crate) struct SiteState {
     pub(crate) mode: TableMode,
     /// Whether all tables have the mark of the mode.
     pub(crate) is_marked: bool,
-    /// Set from the end of following until `is_marked`: no job here would complete the tables that the primary was filling.
+    /// Set from the end of following until `is_marked`: no job here would finish the primary's restores and deletions.
     pub(crate) drops_unfinished: bool,
     /// Kept after leading, until the tables follow another log: it tells which changes were never sent.
     pub(crate) log: Option<OwnLog>,

@@ -411,13 +411,41 @@ async fn a_deletion_that_waits_for_its_backup_is_missing_until_it_ends() {
         assert_eq!(missing(&pair).await, music);
         pair.primary.restart();
         assert_eq!(missing(&pair).await, music);
-        if is_complete {
-            pair.primary.enter(PartMode::Leading).await;
-        }
+        assert_eq!(pair.standby.rows("music").await, None);
         let table = handle.get().expect("it was asked");
-        assert!(engine.end_cut(table, 1, is_complete, Batch::default()).await.expect("ended"));
+        let fenced = engine.end_cut(table, 1, is_complete, Batch::default()).await;
+        assert!(matches!(fenced, Err(Failure::ReadOnly)), "{fenced:?}");
         pair.primary.enter(PartMode::Leading).await;
+        assert!(engine.end_cut(table, 1, is_complete, Batch::default()).await.expect("ended"));
         assert_eq!(missing(&pair).await, [""; 0]);
         assert_eq!(pair.standby.names().await.is_empty(), is_complete);
+        assert_eq!(pair.standby.rows("music").await.is_none(), is_complete);
+    }
+}
+
+#[tokio::test]
+async fn a_promotion_sets_aside_a_table_whose_deletion_waits_for_its_backup() {
+    for arrives_by_copy in [false, true] {
+        let mut pair = Pair::new([Plain, Sliced]).await;
+        pair.primary.create("music", None).await;
+        pair.primary.put("music", row("a", 1)).await;
+        set_recovery(&pair.primary, "music").await;
+        let user = |_: &TableHandle, _: &Description| Ok::<_, Failure>(Batch::default());
+        pair.primary.engine.begin_cut(may::<DeleteTable>("music"), 1, &user).await.expect("begun");
+        if arrives_by_copy {
+            pair.primary.trim(1).await;
+        }
+        assert_eq!(pair.settle().await, arrives_by_copy);
+        pair.fail_over().await;
+        assert_eq!(pair.primary.names().await, [""; 0]);
+        assert_eq!(pair.standby.rows("music").await, None, "the rejoin has revived it");
+        pair.settle().await;
+        assert_eq!(pair.standby.names().await, [""; 0]);
+
+        let kept = pair.primary.part.kept().await.expect("listed");
+        assert!(matches!(&kept[..], [only] if only.cause == KeptCause::Deleted), "{kept:?}");
+        pair.primary.part.recover(&kept[0], "music").await.expect("recovered");
+        assert_eq!(pair.primary.rows("music").await, Some(rows([row("a", 1)])));
+        pair.check().await;
     }
 }

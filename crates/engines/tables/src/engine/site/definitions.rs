@@ -6,7 +6,7 @@
 use types::{Revision, TableId, UnixMillis};
 
 use crate::definition::Index;
-use crate::recovery::{TableLog, TablePhase};
+use crate::recovery::TableLog;
 use crate::schema::job::Work;
 use crate::schema::place::EXPIRY;
 use crate::schema::site::SiteMark;
@@ -46,8 +46,6 @@ pub(super) fn follow(local: &Table, primary: &Table, site_tag: u16) -> Option<Fo
         is_expiry_filling: own.is_expiry_filling,
         streams: own.streams.clone(),
         log: own.log.clone(),
-        // A deletion arrives when it is complete. Until then the primary reports it as missing (`deleting.rs`).
-        phase: primary.settings.phase.filter(|phase| *phase == TablePhase::Creating),
         ..primary.settings.clone()
     };
     let table = local.with(local.definition.clone(), settings);

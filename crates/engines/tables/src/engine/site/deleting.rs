@@ -1,4 +1,6 @@
-//! Tables whose deletion was acknowledged, and waits for their last backup. A standby serves them until that is complete.
+//! Tables whose deletion was acknowledged, and waits for their last backup. A switchover waits for that backup too.
+//!
+//! The standby has them in the same phase, so it serves none of them, and a promotion sets them aside (`mode.rs`).
 
 use std::collections::HashMap;
 
@@ -62,20 +64,5 @@ impl SiteTables {
             deleting.note(stored.place, &stored.table);
         }
         Ok(deleting)
-    }
-
-    /// Takes those tables off the list that serve again because their last backup failed. Behind a fence that is not logged.
-    ///
-    /// # Errors
-    /// [`Failure`].
-    #[runtime::boxed]
-    pub async fn forget_revived(&self, deleting: &mut DeletingTables) -> Result<(), Failure> {
-        for (id, place) in deleting.by_shared_id.clone() {
-            let Some(stored) = StoredTable::read(self.kv(), place).await? else { continue };
-            if stored.table.shared_id() == id && stored.table.settings.phase.is_none() {
-                deleting.by_shared_id.remove(&id);
-            }
-        }
-        Ok(())
     }
 }

@@ -4,12 +4,12 @@ use kv::{Batch, Kv, Write};
 use tenancy::site::{SiteReading, SiteRecord};
 
 use super::SiteTables;
-use super::forward::forward_gap;
+use super::forward::{forward_gap, forward_removal};
 use super::session::{Conflicts, Session};
-use super::stored::{StoredTable, is_full};
+use super::stored::{Renaming, StoredTable, is_full};
 use crate::error::{Failure, SiteError};
 use crate::recovery::TablePhase;
-use crate::schema::site::{KeptTable, OwnLog, SiteMark, SiteState, TableMode};
+use crate::schema::site::{KeepCause, KeptTable, OwnLog, SiteMark, SiteState, TableMode};
 
 /// The mark of a table that `batch` creates. The batch commits only in the present mode.
 pub(in crate::engine) async fn mark_of_new_table(
@@ -53,13 +53,20 @@ impl SiteTables {
         }
         let mut conflicts = Conflicts::default();
         while !session.state.is_marked {
-            let mut batch = Batch::default();
+            let mut renaming = Renaming::default();
             let mut next = session.state.clone();
             let tables = StoredTable::all(self.kv()).await?;
             let mut tables = tables.iter();
             for stored in tables.by_ref() {
-                mark(&mut batch, stored, &session.state)?;
-                if is_full(&batch) {
+                if inherited_phase(stored, &session.state) == Some(TablePhase::Deleting) {
+                    // Its last backup stays at the other site, so this is the only copy here.
+                    self.set_aside(&mut renaming, stored, KeepCause::Deleted).await?;
+                    let marked = stored.table.marked(mode.mark());
+                    forward_removal(&mut renaming.batch, &stored.place, &marked);
+                } else {
+                    mark(&mut renaming.batch, stored, &session.state)?;
+                }
+                if is_full(&renaming.batch) {
                     break;
                 }
             }
@@ -67,6 +74,7 @@ impl SiteTables {
                 next.is_marked = true;
                 next.drops_unfinished = false;
             }
+            let mut batch = renaming.into_batch();
             // A full store must not keep a site from changing its role.
             batch.use_reserve();
             conflicts.count(session.commit(batch, next).await?)?;
@@ -103,6 +111,15 @@ impl SiteTables {
     }
 }
 
+/// The phase of a table whose creation or deletion the former primary has left unfinished. No job here would finish it.
+fn inherited_phase(stored: &StoredTable, state: &SiteState) -> Option<TablePhase> {
+    // A client may have begun such work since the mode changed. That table has the new mark already.
+    let is_inherited = state.drops_unfinished
+        && state.mode.takes_writes()
+        && stored.table.site == Some(SiteMark::ReadOnly);
+    stored.table.settings.phase.filter(|_| is_inherited)
+}
+
 /// Adds what the mode of `state` changes in one table.
 fn mark(batch: &mut Batch, stored: &StoredTable, state: &SiteState) -> Result<(), Failure> {
     match stored.table.site {
@@ -113,18 +130,10 @@ fn mark(batch: &mut Batch, stored: &StoredTable, state: &SiteState) -> Result<()
         Some(SiteMark::Copying { .. } | SiteMark::Kept | SiteMark::Shown) => return Ok(()),
         None | Some(SiteMark::Forwarded | SiteMark::ReadOnly) => {}
     }
-    let mut table = stored.table.marked(state.mode.mark());
-    // A client may have begun a restore since the mode changed. That table has the new mark already.
-    let is_unfinished = state.drops_unfinished
-        && stored.table.site == Some(SiteMark::ReadOnly)
-        && table.settings.phase == Some(TablePhase::Creating);
-    if is_unfinished && state.mode.takes_writes() {
+    let table = stored.table.marked(state.mode.mark());
+    if inherited_phase(stored, state) == Some(TablePhase::Creating) {
         return StoredTable { place: stored.place.clone(), table, revision: stored.revision }
             .remove(batch);
-    }
-    // The other site has this table, since its deletion was still waiting for the last backup.
-    if state.mode == TableMode::Following && table.settings.phase == Some(TablePhase::Deleting) {
-        table.settings.phase = None;
     }
     if table != stored.table {
         let key = stored.guard(batch)?;
