@@ -74,7 +74,7 @@ class Client:
         host = request.headers["host"] = self.site.host
         request.sign(sigv4.Identity(self.identity.key_id, self.identity.secret, service=service))
         try:
-            with connection(host) as wire:
+            with connection(host, self.site.connect) as wire:
                 answer = wire.ask(request)
                 # A server that refuses a body may close the connection.
                 if request.body and answer.status >= 300:

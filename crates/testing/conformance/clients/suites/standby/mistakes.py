@@ -9,12 +9,14 @@ import sys
 import time
 from collections.abc import Callable
 
+from harness.sigv4 import Identity
 from suites.operate.operator_model.machine import eventually, expect
 
 from .client import Client, Refused, texts
 from .ledger import ROOT, Fact, describe
 from .pair import Pair, two_sites
 from .round import Round, lost
+from .site import Shape
 from .survey import RESCUED, Survey
 from .work import TRAFFIC_BUCKET, Work
 
@@ -81,6 +83,35 @@ def wrong_pairings(pair: Pair) -> None:
         assert full.run("site", order).returncode == 1, "an order needs consent"
     write_some(round.work())
     round.settle()
+
+
+def configured_keys(pair: Pair) -> None:
+    """The key of the empty cluster opens nothing of the primary. That of the primary works at both sites, and says how it ends."""
+    first = pair.primary
+    added = pair.standby
+    keys = {site: Identity(f"configured-{site.name}", f"the-secret-of-the-site-{site.name}") for site in pair.sites}
+    for site, key in keys.items():
+        site.machines[0].environment |= {"UNDERCROFT_ACCESS_KEY_ID": key.key_id, "UNDERCROFT_SECRET_ACCESS_KEY": key.secret}
+    pair.found()
+    root = Client(first, keys[first]).account()
+    assert root and Client(added, keys[added]).account()
+    pair.add()
+    pair.catch_up()
+    assert Client(added, keys[added]).account() is None
+    assert Client(added, keys[first]).account() == root
+    first.refuses("key", "delete", keys[first].key_id, saying="stays valid")
+
+    pair.switch_over()
+    pair.catch_up()
+    assert [Client(site, keys[added]).account() for site in pair.sites] == [None, None]
+    for order in ("disable", "delete"):
+        done = added.run("key", order, keys[first].key_id)
+        assert done.returncode == 0 and "works here again" in done.stderr, done
+    added.ask("site", "remove", "--yes")
+    added.restart()
+    eventually(lambda: expect(f"{keys[added].key_id} has no effect" in added.logs(), added.logs()))
+    assert Client(added, keys[added]).account() is None
+    assert Client(added, added.new_key()).account() == root
 
 
 def foreign_primaries(pair: Pair) -> None:
@@ -246,7 +277,7 @@ def deletions(pair: Pair) -> None:
 
 
 def things_that_stay(pair: Pair) -> None:
-    """A switchover names them, and the way back finds them."""
+    """A switchover names them, and the way back finds them. These sites talk over TLS."""
     round = paired(pair)
     client = round.work().client()
     url = client.queues("CreateQueue", QueueName="jobs")["QueueUrl"]
@@ -261,6 +292,9 @@ def things_that_stay(pair: Pair) -> None:
     done = pair.primary.run("site", "switchover", "--yes")
     assert done.returncode == 0 and all(words in done.stderr for words in ("message", "upload", "SSE-C", "snapshot")), done
     pair.exchange_roles()
+    for site in pair.sites:
+        eventually(lambda: expect("queue jobs" in str((it := site.pair())["waiting_at_standby"]), it))
+    assert "These wait at the standby:" in pair.standby.run("site", "status").stdout
     try:
         client.queues("ReceiveMessage", QueueUrl=url)
         raise AssertionError("a standby hands out messages")
@@ -276,11 +310,11 @@ def things_that_stay(pair: Pair) -> None:
 
 STORIES: dict[str, Callable[[Pair], None]] = {
     story.__name__: story
-    for story in (wrong_pairings, foreign_primaries, restored_sites, rolled_back_primary, ailing_standby, deletions, things_that_stay)
+    for story in (wrong_pairings, configured_keys, foreign_primaries, restored_sites, rolled_back_primary, ailing_standby, deletions, things_that_stay)
 }
 
 if __name__ == "__main__":
     for name in sys.argv[1:] or STORIES:
         print(name, flush=True)
-        with two_sites() as sites:
+        with two_sites(Shape(has_tls=STORIES[name] is things_that_stay)) as sites:
             STORIES[name](sites)

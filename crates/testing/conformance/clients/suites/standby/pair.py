@@ -11,6 +11,7 @@ from suites.operate.operator_model.machine import eventually, expect
 
 from .line import SiteLine
 from .site import Shape, Site
+from .tls import Certificate
 
 
 class Pair:
@@ -18,6 +19,7 @@ class Pair:
 
     def __init__(self, folder: Path, shape: Shape, standby_shape: Shape) -> None:
         self.folder = folder
+        self.certificate = Certificate(folder) if shape.has_tls else None
         self.sites: list[Site] = []
         # By the receiving site.
         self.lines: dict[Site, SiteLine] = {}
@@ -25,7 +27,7 @@ class Pair:
         self.standby = self.new_site("B", standby_shape)
 
     def new_site(self, name: str, shape: Shape = Shape()) -> Site:
-        site = Site(self.folder / name, shape)
+        site = Site(self.folder / name, shape, self.certificate)
         self.sites.append(site)
         self.lines[site] = SiteLine(site)
         return site
@@ -43,8 +45,12 @@ class Pair:
         path.write_text(f"{key.key_id}:{key.secret}")
         return path
 
+    def url(self, site: Site) -> str:
+        """The address at which the other site reaches `site`."""
+        return f"https://{site.host}" if self.certificate else self.lines[site].url
+
     def add_command(self, source: Site, target: Site, key_file: Path) -> list[object]:
-        return ["site", "add", "--to", self.lines[target].url, "--own-url", self.lines[source].url, "--key-file", key_file]
+        return ["site", "add", "--to", self.url(target), "--own-url", self.url(source), "--key-file", key_file]
 
     def add(self, *flags: str) -> None:
         self.primary.ask(*self.add_command(self.primary, self.standby, self.key_file(self.standby)), *flags)

@@ -2,13 +2,16 @@
 
 import itertools
 import json
+import re
 import subprocess
 import time
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from harness import sigv4
-from suites.operate.operator_model.machine import PATIENCE_S, Machine, NotYet, eventually, expect, free_url
+from suites.operate.operator_model.machine import ADDRESS, PATIENCE_S, Machine, NotYet, eventually, expect, free_url
+
+from .tls import Certificate
 
 ADMIN_TOKEN = "the-admin-token-of-the-model-of-a-standby"
 SHORT_FEED_ENTRIES = 100
@@ -26,28 +29,44 @@ class Shape(NamedTuple):
     machines: int = 1
     # The URL of a database, in which SITE stands for a new name.
     database: str | None = None
+    # The sites then call each other directly, so their lines cannot be cut.
+    has_tls: bool = False
 
 
 class SiteMachine(Machine):
     # Further flags of `serve`.
     flags: tuple[str, ...] = ()
+    certificate: Certificate | None = None
 
     def launch(self, command: list[str], environment: dict[str, str]) -> None:
-        super().launch([*command, *self.flags], environment)
+        super().launch([*command, *self.flags, *(self.certificate.flags if self.certificate else ())], environment)
+
+    def endpoint(self, face: str) -> str:
+        if not self.certificate:
+            return super().endpoint(face)
+        said = self.log.read_bytes()[self._log_offset :].decode(errors="replace")
+        assert self.process and self.process.poll() is None, f"{self.name} has ended: {said[-1500:]}"
+        found = re.findall(rf"{face} endpoint:\s+https://([\d.:]+)\s", said)
+        expect(found, f"{self.name} does not serve HTTPS: {said[-1500:]}")
+        return found[-1]
 
 
 class Site:
-    def __init__(self, home: Path, shape: Shape) -> None:
+    def __init__(self, home: Path, shape: Shape, certificate: Certificate | None) -> None:
         home.mkdir()
         self.home = home
         self.name = home.name
         options = {"url"} if shape.machines > 1 else set()
         self.machines = [SiteMachine(home / f"{self.name}{number}", 1, options, "") for number in range(shape.machines)]
+        self.connect = certificate.connect if certificate else sigv4.Wire
         self._turns = itertools.count()
         self._admin_hosts: dict[Machine, str] = {}
         for machine in self.machines:
             machine.s3_address = free_url().removeprefix("grpc://")
             machine.environment |= SETTINGS
+            if certificate:
+                machine.certificate = certificate
+                machine.environment["UNDERCROFT_ALLOW_OUTBOUND"] = ADDRESS
             if shape.database:
                 machine.environment["UNDERCROFT_METADATA"] = shape.database.replace("SITE", f"{home.parent.name}_{self.name}".lower())
 
@@ -114,7 +133,9 @@ class Site:
         """The answer of `site status`, by the admin API, because a poll should not start a process."""
         request = sigv4.Request("GET", "/v1/site", (), {"authorization": f"Bearer {ADMIN_TOKEN}"})
         try:
-            answer = sigv4.ask(self._admin_hosts[self.next_machine()], request, PATIENCE_S)
+            with self.connect(self._admin_hosts[self.next_machine()]) as wire:
+                wire.socket.settimeout(PATIENCE_S)
+                answer = wire.ask(request)
         except OSError as error:
             raise NotYet(f"{self.name}: {error}") from None
         expect(answer.status == 200, f"{self.name}: {answer}")

@@ -3,7 +3,7 @@
 import contextlib
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from harness import sigv4
 
@@ -20,11 +20,11 @@ IDLE = IdleConnections()
 
 
 @contextlib.contextmanager
-def connection(host: str) -> Iterator[sigv4.Wire]:
+def connection(host: str, connect: Callable[[str], sigv4.Wire] = sigv4.Wire) -> Iterator[sigv4.Wire]:
     """A connection of this thread. It serves again unless the caller closes it or fails."""
     wire, used_at = IDLE.by_host.pop(host, (None, 0))
     now = time.monotonic()
     if not wire or wire.reader.closed or now - used_at > IDLE_MAX_S:
-        wire = sigv4.Wire(host)
+        wire = connect(host)
     yield wire
     IDLE.by_host[host] = (wire, now)
