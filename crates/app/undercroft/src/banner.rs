@@ -1,13 +1,16 @@
 //! What a person sees at the start. The lines `S3 endpoint`, `Tables endpoint`, `Admin endpoint` and `Console` are stable:
 //! programs read them.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 
 use console::PublicUrl;
+use control::words::{counted, drive_tolerance};
 use host::secrets::KeyOrigin;
 use tenancy::AccessKey;
+use types::AccessKeyId;
 
 use crate::tls::TlsSummary;
 
@@ -45,6 +48,8 @@ pub(crate) struct Banner<'a> {
     pub(crate) credentials: String,
     /// The key to start with.
     pub(crate) key: &'a AccessKey,
+    /// The configured keys that have no effect, because the cluster was added as a standby.
+    pub(crate) ignored_keys: BTreeSet<AccessKeyId>,
     /// Where it is from.
     pub(crate) origin: KeyOrigin,
     /// Whether the secret may be shown: only where a generated one protects nothing but a trial.
@@ -94,7 +99,8 @@ impl Banner<'_> {
         if let Some(console) = self.console {
             let public = self.console_url.map_or(String::new(), |url| format!("public: {url}/; "));
             let url = self.url(console);
-            writeln!(out, "Console:         {url}  ({public}sign in with the access key below)")?;
+            let key = if self.is_key_ignored() { "an access key" } else { "the access key below" };
+            writeln!(out, "Console:         {url}  ({public}sign in with {key})")?;
         }
         // Programs take this line for the last of the endpoints.
         writeln!(out, "Admin endpoint:  {admin}  (GET /health, GET /metrics)")?;
@@ -120,12 +126,23 @@ impl Banner<'_> {
             "Keyring:         {} (keep a copy: all data needs it)",
             self.keyring.display()
         )?;
-        if let Some(s3) = s3 {
+        if let Some(s3) = s3.filter(|_| !self.is_key_ignored()) {
             writeln!(out, "\nTry:\n")?;
             self.write_commands(out, &s3)?;
         }
         writeln!(out)?;
+        for id in &self.ignored_keys {
+            writeln!(
+                out,
+                "NOTE: the configured access key {id} has no effect: a cluster that was added as a standby takes only stored \
+                 keys.\nUse a key of the first primary, or run `undercroft key create --root` at the site that takes writes."
+            )?;
+        }
         self.write_warnings(out)
+    }
+
+    fn is_key_ignored(&self) -> bool {
+        self.ignored_keys.contains(&self.key.id)
     }
 
     fn apis_at_s3_address(&self) -> &'static str {
@@ -138,7 +155,7 @@ impl Banner<'_> {
 
     fn write_warnings(&self, out: &mut String) -> std::fmt::Result {
         if self.has_others {
-            let note = "`undercroft status` shows the health of the cluster, and how many drives, machines and zones may be lost.";
+            let note = "`undercroft status` shows the health of the cluster, and how many failures it tolerates.";
             writeln!(out, "NOTE: {note}")?;
             return self.notes.iter().try_for_each(|note| writeln!(out, "NOTE: {note}"));
         }
@@ -157,18 +174,19 @@ impl Banner<'_> {
         if unreadable > 0 {
             writeln!(
                 out,
-                "WARNING: {unreadable} object(s) cannot be read until their drives return. Nothing is deleted meanwhile."
+                "WARNING: {} cannot be read until the missing drives return. Nothing is deleted meanwhile.",
+                counted(unreadable, "object", "objects")
             )?;
         } else if lost > 0 {
             let state = if self.refilled == 0 { "missing" } else { "missing or being refilled" };
             let verdict = self.left().map_or_else(String::new, |left| {
-                format!(" Everything can be read; {left} more may be lost.")
+                format!(" Everything can be read, and the store {}.", drive_tolerance(left, true))
             });
             writeln!(out, "DEGRADED: {lost} of {} drives {state}.{verdict}", self.drives)?;
         } else if self.data_bears == Some(0) {
             writeln!(
                 out,
-                "WARNING: data has no redundancy: the loss of one drive loses objects for good."
+                "WARNING: data has no redundancy: the loss of one drive loses objects permanently."
             )?;
         }
         self.notes.iter().try_for_each(|note| writeln!(out, "NOTE: {note}"))
@@ -195,19 +213,18 @@ impl Banner<'_> {
             return "counted over all machines".to_owned();
         }
         match (self.left(), self.missing + self.refilled) {
-            (None, _) => "`undercroft status` says how many may be lost".to_owned(),
+            (None, _) => "`undercroft status` shows the fault tolerance".to_owned(),
             (Some(0), 0) if self.data_bears > Some(0) => {
-                "the drive with the metadata must not be lost".to_owned()
+                "does not tolerate the failure of the drive with the metadata".to_owned()
             }
-            (Some(0), 0) => "no drive may be lost".to_owned(),
-            (Some(left), 0) => format!("any {left} may be lost"),
-            (Some(left), _) => format!("{left} more may be lost"),
+            (Some(left), lost) => drive_tolerance(left, lost > 0),
         }
     }
 
     fn credentials_line(&self) -> String {
         let file = &self.credentials;
         match self.origin {
+            _ if self.is_key_ignored() => "the keys in `undercroft key list`".to_owned(),
             KeyOrigin::Environment => format!("{} from the settings", self.key.id),
             KeyOrigin::File => file.to_string(),
             KeyOrigin::Generated => format!("{file} (made just now)"),
@@ -253,7 +270,7 @@ fn plural(count: usize) -> &'static str {
 #[cfg(test)]
 mod tests {
     use tenancy::Secret;
-    use types::{AccessKeyId, AccountId};
+    use types::AccountId;
 
     use super::*;
 
@@ -290,6 +307,7 @@ mod tests {
             metadata_bears: Some(parity.saturating_sub(missing)),
             credentials: "credentials.json".to_owned(),
             key: &key,
+            ignored_keys: BTreeSet::new(),
             origin,
             show_secret,
             geometry: "3+2".to_owned(),
@@ -332,12 +350,12 @@ mod tests {
 
     #[test]
     fn what_is_missing_is_said_in_words() {
-        assert!(text(false, KeyOrigin::File, 1, 2).contains("1 more may be lost"));
-        assert!(text(false, KeyOrigin::File, 3, 2).contains("7 object(s) cannot be read"));
+        assert!(text(false, KeyOrigin::File, 1, 2).contains("the failure of 1 more drive."));
+        assert!(text(false, KeyOrigin::File, 3, 2).contains("7 objects cannot be read"));
         let refilled = text_of(false, KeyOrigin::File, [0, 2], 2);
         assert!(refilled.contains("2 of 5 drives missing or being refilled"), "{refilled}");
-        assert!(refilled.contains("0 more may be lost"), "{refilled}");
-        assert!(!refilled.contains("any 2 may be lost"), "{refilled}");
+        assert!(refilled.contains("no further drive failure"), "{refilled}");
+        assert!(!refilled.contains("failure of 2"), "{refilled}");
         assert!(text(false, KeyOrigin::File, 0, 0).contains("no redundancy"));
         assert!(text(false, KeyOrigin::File, 0, 2).contains("NOTE: Drive x is missing."));
     }

@@ -47,6 +47,12 @@ fn a_wrong_pairing_or_order_changes_nothing() {
 }
 
 #[test]
+fn the_configured_key_of_an_added_cluster_opens_nothing() {
+    soak::needs!(Python);
+    tell(&["configured_keys"]);
+}
+
+#[test]
 fn an_empty_restored_or_foreign_primary_never_prunes_the_standby() {
     soak::needs!(Python);
     tell(&["foreign_primaries", "restored_sites", "rolled_back_primary"]);
@@ -60,6 +66,12 @@ fn a_slow_full_or_lost_standby_stops_no_write_and_catches_up() {
 
 #[test]
 fn the_standby_keeps_what_was_deleted_or_is_never_sent() {
-    soak::needs!(Python);
+    soak::needs!(Python, Program("openssl"));
     tell(&["deletions", "things_that_stay"]);
+}
+
+#[test]
+fn a_switchover_waits_until_the_bytes_of_lost_drives_are_back() {
+    soak::needs!(Python);
+    conformance::run_model("suites.standby.lost_drives", &[]);
 }

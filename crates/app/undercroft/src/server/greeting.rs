@@ -3,6 +3,7 @@
 use std::io::Write as _;
 
 use control::health::{CensusWorker, RedundancyReport};
+use control::words::drive_tolerance;
 use erasure::Geometry;
 use host::cluster::Cluster;
 use host::keyring::Secrets;
@@ -84,6 +85,7 @@ pub(super) fn banner(
             false => config.credentials.display().to_string(),
         },
         key: &keys.first,
+        ignored_keys: keys.credentials.ignored_keys(),
         origin: keys.origin,
         show_secret: is_dev && keys.origin != KeyOrigin::Environment,
         geometry: geometry.to_string(),
@@ -113,11 +115,8 @@ fn metadata_line(config: &ServerConfig, cluster: &Cluster) -> (String, Option<St
             if wanted == 1 {
                 return ("one replica on a drive".to_owned(), Some(ONE_REPLICA.to_owned()));
             }
-            let may_be_lost = match bears == wanted / 2 {
-                true => format!("any {bears} may be lost"),
-                false => format!("{bears} more may be lost"),
-            };
-            (format!("{wanted} replicas on drives; {may_be_lost}"), None)
+            let tolerance = drive_tolerance(bears, bears != wanted / 2);
+            (format!("{wanted} replicas on drives; {tolerance}"), None)
         }
         _ => {
             let warning = format!(
