@@ -193,6 +193,37 @@ fn queues_of_format_4_open_whole() {
 }
 
 #[test]
+fn a_pair_of_sites_of_format_4_goes_on_where_it_stopped() {
+    soak::needs!(Python);
+    let scratch = Scratch::new();
+    unpack_golden("format-4-sites.tar.xz", &scratch);
+    // What a standby has kept expires, so the servers and their client run at the date of the archive.
+    let clock = crate::clocks::build_wrong_clock(&scratch);
+    let offset_s = clock_offset_s(&scratch).to_string();
+    let start = |dir: &str| {
+        // The stored addresses of the sites are 127.0.0.2 and 127.0.0.3, which this flag does not allow.
+        let launch = Launch::subcommand(&scratch, "dev")
+            .arg(crate::feeds::LOOPBACK)
+            .arg(format!("--dir={dir}"))
+            .env("LD_PRELOAD", &clock)
+            .env("UC_CLOCK_AHEAD_S", &offset_s);
+        crate::keys::started(&launch)
+    };
+    let standby = start("second");
+    let primary = start("data");
+    let script = crate::feeds::script("formats/kept_sites.py", &primary, &scratch)
+        .env("UC_SECOND", standby.s3())
+        .env("LD_PRELOAD", &clock)
+        .env("UC_CLOCK_AHEAD_S", &offset_s);
+    crate::feeds::pass(script);
+    primary.stop();
+    standby.stop();
+    for dir in ["data", "second"] {
+        conformance::check(&scratch, &[format!("--dir={dir}")]).assert_spotless();
+    }
+}
+
+#[test]
 fn kept_identities_policies_and_acls_decide_as_they_did() {
     soak::needs!(Python);
     let scratch = Scratch::new();
