@@ -309,6 +309,10 @@ impl Repairer {
                     self.found(queued.blob);
                     self.queue.rest(queued.blob, self.monotonic());
                 }
+                Ok(Look::Unreadable) => {
+                    self.found(queued.blob);
+                    self.queue.rest_unreadable(queued.blob, self.monotonic());
+                }
                 Ok(Look::Mend(job)) if job.blob.location.len <= SMALL_BYTES => small.push(*job),
                 Ok(Look::Mend(job)) => large.push(*job),
                 Ok(Look::Lost(job)) => self.lost(&job).await?,
@@ -374,7 +378,7 @@ impl Repairer {
     }
 
     async fn lost(&mut self, job: &Job) -> Result<(), Failure> {
-        self.queue.rest(job.id(), self.monotonic());
+        self.queue.rest_unreadable(job.id(), self.monotonic());
         if !self.engine.is_live(job.home.token(), job.id()).await? {
             self.found(job.id());
         } else if self.lost.len() < LOST_MAX && self.lost.insert(job.id()) {

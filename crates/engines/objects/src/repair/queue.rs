@@ -52,6 +52,8 @@ pub(super) struct Queue {
 struct Rest {
     times: u32,
     until: Duration,
+    /// Set when the blob has too few shards to be rebuilt.
+    is_unreadable: bool,
 }
 
 impl Queue {
@@ -80,13 +82,24 @@ impl Queue {
         let times = self.resting.get(&blob).map_or(0, |rest| rest.times);
         if self.resting.len() < RESTING_MAX || times > 0 {
             let pause = Backoff::new(REST_MIN, REST_MAX).nth_pause(times);
-            self.resting.insert(blob, Rest { times: times + 1, until: now + pause });
+            let rest = Rest { times: times + 1, until: now + pause, is_unreadable: false };
+            self.resting.insert(blob, rest);
+        }
+    }
+
+    /// Rests a blob that has too few shards. It does not count as waiting, because no new drive or space would help it,
+    /// and health reports its objects as unreadable.
+    pub(super) fn rest_unreadable(&mut self, blob: BlobId, now: Duration) {
+        self.rest(blob, now);
+        if let Some(rest) = self.resting.get_mut(&blob) {
+            rest.is_unreadable = true;
         }
     }
 
     /// The blobs that could not be helped and were not due before `since`: a round drops the others or renews them.
     pub(super) fn waiting(&self, since: Duration) -> impl Iterator<Item = &BlobId> {
-        self.resting.iter().filter(move |(_, rest)| rest.until > since).map(|(blob, _)| blob)
+        let waits = move |rest: &Rest| rest.until > since && !rest.is_unreadable;
+        self.resting.iter().filter(move |(_, rest)| waits(rest)).map(|(blob, _)| blob)
     }
 
     /// This blob needs no rest any more.

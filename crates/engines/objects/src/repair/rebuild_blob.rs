@@ -45,6 +45,8 @@ pub(super) enum Look {
     Done,
     /// It cannot be helped now; a drive may come back.
     Wait,
+    /// It cannot be read until a removed drive is added again, or its objects are refilled from another site.
+    Unreadable,
     /// Re-encoding would make it no safer, so a new drive has some time to come.
     Postponed,
     /// It cannot be helped, whatever drive of the layout comes back.
@@ -202,7 +204,7 @@ impl Engine {
             true => Look::Mend(job),
             false if plan.readable + returning >= needed => Look::Wait,
             // Only an object waits for a removed drive to be added again.
-            false if has_enough && self.is_live(home.token(), *blob).await? => Look::Wait,
+            false if has_enough && self.is_live(home.token(), *blob).await? => Look::Unreadable,
             false if !has_enough && self.is_referenced(*home, Target::Blob(*blob)).await? => {
                 Look::Lost(job)
             }

@@ -78,6 +78,8 @@ async fn sealed_objects_their_copies_and_parts_heal_on_new_drives() {
         assert!(matches!(refused, Err(RefillError::OtherBytes)), "{refused:?}");
     }
     assert_eq!(lost(&world).await.len(), 3);
+    Crew::of(&world.engine).sweep().await;
+    assert_eq!(world.engine.repair_waits().repairs, 0, "no new drive would help these blobs");
     let refills = [(2, 0, &whole), (1, PART as u64, &parts[1]), (1, 0, &parts[0])];
     for (at, offset, content) in refills {
         let outcome = refill(&world, &found[at], offset, content).await.expect("a refill");
