@@ -4,8 +4,8 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use tenancy::Secret;
-use types::NodeId;
 use types::units::TimeSpan;
+use types::{DriveId, JoinTokenId, NodeId};
 
 /// Accepts any text, because clap would repeat a refused secret in its error. The code that uses the value validates it.
 pub fn secret(text: &str) -> Result<Secret, Infallible> {
@@ -15,9 +15,23 @@ pub fn secret(text: &str) -> Result<Secret, Infallible> {
 /// Reads a node's id as it is listed, or its number in `cluster.toml`.
 pub fn node_id(text: &str) -> Result<NodeId, String> {
     let number = text.parse().ok().filter(|number| *number > 0 && text.len() < 2 * NodeId::LEN);
-    number
-        .map(NodeId::new)
-        .map_or_else(|| text.parse().map_err(|_| "no id of a node".to_owned()), Ok)
+    number.map(NodeId::new).or_else(|| text.parse().ok()).ok_or_else(|| {
+        "give the machine's id: the 16 characters that `undercroft node list` shows, or its `id` in the cluster file"
+            .to_owned()
+    })
+}
+
+/// Reads a drive's id as it is listed.
+pub fn drive_id(text: &str) -> Result<DriveId, &'static str> {
+    text.parse().map_err(|_| {
+        "give the drive's id, not its path: the 16 characters in the column ID of `undercroft drive list`"
+    })
+}
+
+/// Reads a join token's id as it is listed.
+pub fn token_id(text: &str) -> Result<JoinTokenId, &'static str> {
+    text.parse()
+        .map_err(|_| "give the token's id: the 16 characters that `undercroft token list` shows")
 }
 
 /// Reads a [`TimeSpan`].
@@ -55,8 +69,15 @@ mod tests {
         assert_eq!(node_id("3"), Ok(NodeId::new(3)));
         assert_eq!(node_id("0000000000000010"), Ok(NodeId::new(16)));
         for wrong in ["", "0", "-1", "x", "10000000000000000"] {
-            assert!(node_id(wrong).is_err(), "{wrong}");
+            assert!(node_id(wrong).is_err_and(|why| why.contains("node list")), "{wrong}");
         }
+    }
+
+    #[test]
+    fn a_refused_id_names_the_command_that_lists_ids() {
+        assert_eq!(drive_id("0000000000000010"), Ok(DriveId::new(16)));
+        assert!(drive_id("/mnt/ssd1").is_err_and(|why| why.contains("drive list")));
+        assert!(token_id("1").is_err_and(|why| why.contains("token list")));
     }
 
     #[test]

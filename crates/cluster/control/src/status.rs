@@ -11,13 +11,14 @@ use serde::{Deserialize, Serialize};
 use types::{DriveId, NodeId};
 
 use crate::handles::{Control, Membership};
-use crate::health::{HealthSummary, PATIENCE, Report};
+use crate::health::{HealthSummary, PATIENCE, Report, Status};
 use crate::jobs::JobInfo;
 use crate::operation::{Operation, Progress};
 use crate::space::RawSpace;
 use crate::topology::drives::{self, DriveInfo};
 use crate::topology::nodes::{self, ListedNode};
 use crate::topology::upgrade;
+use crate::words::counted;
 
 /// The worker that empties draining drives.
 const REBALANCE: &str = "rebalance";
@@ -54,27 +55,36 @@ pub struct ClusterStatus {
 }
 
 impl ClusterStatus {
-    /// The further losses that the cluster tolerates. It names machines and zones only if there are several.
+    /// An estimate of the space for objects of the default class; `None` if the server reports no space.
+    pub fn usable_space_in_words(&self) -> Option<String> {
+        Some(self.space.as_ref()?.usable_in_words(self.health.geometry.parse().ok()?))
+    }
+
+    /// The fault tolerance, as it completes "The cluster …". It names machines and zones only if there are several.
     pub fn tolerance_in_words(&self) -> String {
         let Self { health, nodes, .. } = self;
         let has_zones = nodes.windows(2).any(|pair| pair[0].node.zone != pair[1].node.zone);
         let mut kinds = vec![(health.drives_may_be_lost_now, "drive")];
         kinds.extend((nodes.len() > 1).then_some((health.machines_may_be_lost_now, "machine")));
         kinds.extend(has_zones.then_some((health.zones_may_be_lost_now, "zone")));
-        let (mut some, mut none) = (Vec::new(), Vec::new());
+        let mut tolerated = Vec::new();
+        let mut fatal = Vec::new();
         for (count, kind) in kinds {
             match count {
-                0 => none.push(format!("no {kind}")),
-                1 => some.push(format!("1 {kind}")),
-                _ => some.push(format!("{count} {kind}s")),
+                0 => fatal.push(kind),
+                _ => tolerated.push(counted(count, kind, &format!("{kind}s"))),
             }
         }
-        match (some.join(" or "), none.join(" and ")) {
-            (some, none) if some.is_empty() || none.is_empty() => {
-                format!("{some}{none} may be lost now")
-            }
-            (some, none) => format!("{some} may be lost now, but {none}"),
+        let tolerated = tolerated.join(" or ");
+        let fatal = fatal.join(" or ");
+        if tolerated.is_empty() {
+            let further = if health.status == Status::Healthy { "" } else { "further " };
+            return format!("tolerates no {further}{fatal} failure");
         }
+        if fatal.is_empty() {
+            return format!("tolerates the failure of {tolerated}");
+        }
+        format!("tolerates the failure of {tolerated}, but not of a {fatal}")
     }
 }
 
@@ -124,6 +134,8 @@ impl Operation for GetStatus {
         );
         let mut health = HealthSummary::new(&report, control.version);
         health.notes.extend(pending_upgrade);
+        let drives = drives::listed(control, &report);
+        health.notes.extend(drives.iter().filter_map(DriveInfo::replacement_warning));
         let nodes = nodes::listed(recorded, &statuses);
         let shares = shares(&nodes, &statuses);
         let on_duty = statuses.into_values().find(|status| status.has_duty);
@@ -131,7 +143,7 @@ impl Operation for GetStatus {
         Ok(ClusterStatus {
             health,
             nodes,
-            drives: drives::listed(control, &report),
+            drives,
             draining: draining(control, &on_duty, &report),
             work: on_duty.workers,
             shares,

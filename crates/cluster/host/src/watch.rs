@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 use types::{DriveId, NodeId};
 
-pub use orders::{DriveOrders, NewDriveError};
+pub use orders::{DriveOrders, NewDriveError, REFILL_ORDER_LIFETIME};
 
 use crate::cluster::{Cluster, Found, Maker, Places, look_at, on_thread, refilled, vacancy};
 use crate::metadata::Keeper;
@@ -242,6 +242,7 @@ impl Watched {
         let others = shared.confirmed_at > self.lost_at
             && shared.carrier.drives().iter().any(|id| *id != self.id);
         let heals = shared.is_dev && sight.has_home && others;
+        shared.orders.expire(self.id, now);
         let may_refill = heals || shared.orders.may_refill(self.id);
         let is_attached = shared.carrier.store_of(self.id).is_some();
         let expected = (shared.maker.cluster(), self.id);
@@ -326,9 +327,11 @@ impl Watched {
 
     fn open(&mut self, shared: &Shared, is_refill: bool, now: Duration) {
         let (maker, path, id, node) = (shared.maker.clone(), self.path.clone(), self.id, self.node);
+        let orders = shared.orders.clone();
         let opened = on_thread("drive-open", move || {
             if is_refill {
                 maker.make_again(&path, id, node)?;
+                orders.note_recreated(id);
                 tracing::warn!("{}", refilled(id, &path));
             }
             maker.open(&path)
@@ -360,7 +363,7 @@ impl Watched {
         }
         self.next_look = now + INTERVAL;
         shared.carrier.attach(self.id, store);
-        shared.orders.is_done(self.id);
+        shared.orders.finish(self.id);
         if let Some(keeper) = &shared.keeper {
             keeper.came(self.id, self.node, &self.path);
         }

@@ -381,6 +381,11 @@ impl Raft {
         self.shared.bell.notify_one();
     }
 
+    /// Withdraws [`Raft::replace`], if the drive has no new replica yet.
+    pub fn cancel_replace(&self, drive: DriveId) {
+        self.shared.placement.lock().granted.remove(&drive);
+    }
+
     /// Compares all replicas at one log entry. One that differs from a majority of all voters is set aside and made
     /// anew.
     ///

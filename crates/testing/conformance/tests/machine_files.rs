@@ -210,6 +210,13 @@ fn commands_reach_a_server_whose_first_drive_has_died_and_replace_it() {
     until("the keyring is back", || host.read("a/meta/keyring.json").len() > keyring.len());
     assert_eq!(host.read("a/meta/admin.token"), token);
     host.objects(&server, "back");
+
+    assert!(!host.said("drive list --data a").contains("pending"));
+    let repeated = host.said(&format!("drive replace {drive} {DATA}"));
+    assert!(repeated.contains("pending for 15 minutes"), "{repeated}");
+    let warning = format!("the replacement of drive {drive} is pending");
+    assert!(host.said("drive list --data a").contains(&warning));
+    assert!(host.run("status --data a").stdout.contains(&warning));
 }
 
 #[test]

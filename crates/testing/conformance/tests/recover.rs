@@ -19,6 +19,12 @@ fn old_drives_return_under_other_machines_and_lose_no_shard() {
 }
 
 #[test]
+fn a_target_that_the_backup_lacks_is_added_again() {
+    soak::needs!(Python);
+    play("later_target");
+}
+
+#[test]
 fn a_backup_of_replicas_is_recovered_into_a_database() {
     soak::needs!(Python, Postgres);
     let postgres = servers::Postgres::start();

@@ -45,6 +45,7 @@ pub enum TokenCommand {
     /// Revoke a token.
     Revoke {
         /// Token id from `token list`.
+        #[arg(value_parser = crate::values::token_id)]
         id: JoinTokenId,
         #[command(flatten)]
         call: CallArgs,
@@ -80,7 +81,8 @@ pub enum NodeCommand {
     Disable(OneNode),
     /// Block a machine and rebuild its data elsewhere.
     ///
-    /// The other machines refuse its connections.
+    /// The other machines refuse its connections, and treat its drives as lost. The command first counts the objects that
+    /// this makes unreadable. A banned machine still has the keyring and its data: see SECURITY.md.
     Ban(OneNode),
     /// Remove a machine permanently.
     ///
@@ -157,7 +159,8 @@ pub enum DriveCommand {
     },
     /// Rebuild a lost drive on an empty disk.
     ///
-    /// Mount the disk at the lost drive's path, then run this on the same machine. See docs/operate/replace.md.
+    /// Mount the disk at the lost drive's path, then run this on the same machine. If the directory is not empty yet,
+    /// the request stays pending for 15 minutes. See docs/operate/replace.md.
     Replace(OneDrive),
     /// Remove a drive.
     ///
@@ -177,6 +180,7 @@ pub enum DriveCommand {
 #[derive(Debug, Args)]
 pub struct OneDrive {
     /// Drive id from `drive list`.
+    #[arg(value_parser = crate::values::drive_id)]
     id: DriveId,
     #[command(flatten)]
     call: CallArgs,

@@ -25,6 +25,7 @@ impl Render for ClusterStatus {
         let used = ByteSize(drives.iter().map(|drive| drive.used_bytes).sum());
         writeln!(out, "Drives:    {} ({up} up), {used} used", drives.len())?;
         space.iter().try_for_each(|space| raw_space(space, out))?;
+        self.usable_space_in_words().iter().try_for_each(|it| writeln!(out, "Usable:    {it}"))?;
         writeln!(out, "Geometry:  {}", health.geometry)?;
         writeln!(out, "Tolerance: {}", self.tolerance_in_words())?;
         writeln!(out, "Metadata:  {}", metadata(&health.metadata))?;
@@ -87,7 +88,7 @@ fn repair(work: &[WorkerStatus], shares: &[UpkeepShare]) -> String {
     let workers = lone.chain(shares.iter().map(|share| &share.repair));
     let running = workers.filter(|worker| worker.state == WorkerActivity::Running);
     match running.map(|worker| worker.rate_per_second).sum::<f64>() as u64 {
-        0 => "rebuilds nothing at the moment".to_owned(),
+        0 => "no shards are being rebuilt at the moment".to_owned(),
         rate => format!("rebuilds {} a second", ByteSize(rate)),
     }
 }
@@ -109,7 +110,7 @@ fn metadata(metadata: &MetadataHealth) -> String {
         1 => "1 replica, on a drive".to_owned(),
         _ => format!("{replicas} replicas on drives ({up} up)"),
     };
-    if learners == 0 { voters } else { format!("{voters}; {learners} being filled") }
+    if learners == 0 { voters } else { format!("{voters}; {learners} more catching up") }
 }
 
 fn tables(is_one_address: bool) -> &'static str {
@@ -144,7 +145,7 @@ fn drain(drain: &DrainProgress) -> String {
     let left = match (drain.left_bytes, drain.time_left_ms) {
         (None, _) => "counting the remaining data".to_owned(),
         (Some(0), _) if drain.has_replica => "its metadata replica has yet to move".to_owned(),
-        (Some(0), _) => "nothing is left; take it out with `drive remove`".to_owned(),
+        (Some(0), _) => "nothing is left; remove it with `drive remove`".to_owned(),
         (Some(left), Some(ms)) => format!("{} left, {}", ByteSize(left), TimeSpan::from_millis(ms)),
         (Some(left), None) => format!("{} left, and nothing is moving now", ByteSize(left)),
     };
@@ -184,7 +185,7 @@ mod tests {
         let members =
             ["leader", "down"].map(|state| json!({ "id": "", "drive": "", "state": state }));
         json!({
-            "status": "degraded", "version": "1", "problems": ["drive 7 (a) is away"], "notes": [],
+            "status": "degraded", "version": "1", "problems": ["drive 7 (a) is offline"], "notes": [],
             "nodes": [node(true), node(false)], "drives": [drive("up", 1536), drive("away", 0)],
             "geometry": "2+1", "drives_may_be_lost_now": 0, "under_replicated": 9, "unrecoverable": 0,
             "metadata": { "engine": "raft", "replicas": 2, "available": true, "disk_bytes": 0, "path": "", "members": members },
@@ -218,12 +219,32 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_is_being_filled_is_counted_apart() {
+    fn the_usable_space_leaves_out_parity_and_the_reserve() {
+        const TB: u64 = 1_000_000_000_000;
+        // The example of docs/operate/planning.md, half full, with 2 TB of dedicated drives.
+        let space = RawSpace {
+            total_bytes: 242 * TB,
+            reserved_bytes: 13 * TB,
+            other_bytes: TB,
+            free_bytes: 114 * TB,
+            ..RawSpace::default()
+        };
+        let mut status = serde_json::from_value::<ClusterStatus>(sample()).expect("a status");
+        status.space = Some(space);
+        status.health.geometry = "8+2".to_owned();
+        let mut text = String::new();
+        status.render(&mut text).expect("written");
+        let line = "Usable:    about 165.9 TiB for objects at 8+2, of which 82.9 TiB is free\n";
+        assert!(text.contains(line), "{text}");
+    }
+
+    #[test]
+    fn a_replica_that_catches_up_is_counted_apart() {
         let mut health = sample()["metadata"].take();
         let member = |state| json!({ "id": "", "drive": "", "state": state });
         health["members"] = json!(["leader", "follower", "learner"].map(member));
         let health = serde_json::from_value(health).expect("a health");
-        assert_eq!(metadata(&health), "2 replicas on drives (2 up); 1 being filled");
+        assert_eq!(metadata(&health), "2 replicas on drives (2 up); 1 more catching up");
     }
 
     #[test]
@@ -232,14 +253,14 @@ mod tests {
         status.expect("a status").render(&mut text).expect("written");
         assert_eq!(
             text,
-            "The cluster is degraded.\n  * drive 7 (a) is away\nMachines:  2 (1 up)\n\
-             Drives:    2 (1 up), 1.5 KiB used\nGeometry:  2+1\nTolerance: no drive and no machine may be lost now\n\
+            "The cluster is degraded.\n  * drive 7 (a) is offline\nMachines:  2 (1 up)\n\
+             Drives:    2 (1 up), 1.5 KiB used\nGeometry:  2+1\nTolerance: tolerates no further drive or machine failure\n\
              Metadata:  2 replicas on drives (1 up)\n\
              Tables:    only at the tables' port (see `undercroft one-address`)\n\
-             Repair:    rebuilds nothing at the moment\n\
+             Repair:    no shards are being rebuilt at the moment\n\
              Job:       recount: 25 % of 40 versions, 2 minutes left\n\
              Drive 0000000000000001 is being emptied: counting the remaining data\n\
-             Drive 0000000000000002 is being emptied: nothing is left; take it out with `drive remove`\n\
+             Drive 0000000000000002 is being emptied: nothing is left; remove it with `drive remove`\n\
              Drive 0000000000000003 is being emptied: 2.0 KiB left, 116 minutes\n\
              Drive 0000000000000004 is being emptied: 2.0 KiB left, and nothing is moving now\n\
              Drive 0000000000000005 is being emptied: its metadata replica has yet to move\n\

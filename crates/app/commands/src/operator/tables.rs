@@ -60,7 +60,6 @@ columns!(NodeInfo: id, state, zone, roles, urls);
 columns!(NodeVersion: id, name, speaks);
 columns!(UpgradeStatus: cluster, possible);
 columns!(SealingStatus: began_at_ms, ended_at_ms, examined, sealed_versions, sealed_bytes, failed);
-columns!(DriveInfo: id, node, wanted, state, used_bytes, capacity_bytes, path, tier, free_bytes);
 columns!(TieredDrive: id, tier);
 columns!(ChangedDrive: id, wanted);
 columns!(NewDrive: id, node, wanted, path);
@@ -71,6 +70,26 @@ columns!(KmsKeyInfo: name, tenant, is_enabled, created_at_ms);
 columns!(RewrappedKeys: bucket_keys, wrapped_by);
 columns!(RotationInfo: of, state, began_at_ms);
 columns!(ClockStatus: now_ms, certain_ms, is_believed);
+
+impl Row for DriveInfo {
+    fn cells(&self) -> Vec<(&'static str, String)> {
+        vec![
+            ("id", cell(&self.id)),
+            ("node", cell(&self.node)),
+            ("wanted", cell(&self.wanted)),
+            ("state", cell(&self.state)),
+            readable("used_bytes", cell(&self.used_bytes)),
+            readable("capacity_bytes", cell(&self.capacity_bytes)),
+            ("path", cell(&self.path)),
+            ("tier", cell(&self.tier)),
+            readable("free_bytes", cell(&self.free_bytes)),
+        ]
+    }
+
+    fn warning(&self) -> Option<String> {
+        self.replacement_warning()
+    }
+}
 
 impl Row for ClassInfo {
     fn cells(&self) -> Vec<(&'static str, String)> {
@@ -174,7 +193,7 @@ impl Render for UpgradeStatus {
         match cluster < possible {
             true => writeln!(
                 out,
-                "\nThe cluster uses format {cluster}. `undercroft upgrade finalize` switches it to {possible} for good."
+                "\nThe cluster uses format {cluster}. `undercroft upgrade finalize` switches it to format {possible}. After that, you cannot roll back to the previous release."
             ),
             false => writeln!(
                 out,

@@ -185,10 +185,13 @@ impl TraceLine<'_> {
 }
 
 fn unseen_text(count: Option<usize>) -> String {
-    let count = count.map_or_else(|| "an unknown number of".to_owned(), |count| count.to_string());
+    let servers = match count {
+        Some(count) => control::words::counted(count, "other server", "other servers"),
+        None => "an unknown number of other servers".to_owned(),
+    };
     format!(
-        "The requests to {count} other server(s) on this database are missing, because they are not members of a \
-         cluster: run a trace on each."
+        "The requests to {servers} on this database are missing, because a trace reaches only the members of a \
+         cluster: run a trace on each server."
     )
 }
 
@@ -291,7 +294,7 @@ mod tests {
     fn servers_that_cannot_be_asked_are_announced() {
         assert!(TraceLine::of_unseen(Some(0)).is_none());
         let two = TraceLine::of_unseen(Some(2)).expect("a line");
-        assert!(two.text().starts_with("The requests to 2 other server(s) on this database"));
+        assert!(two.text().starts_with("The requests to 2 other servers on this database"));
         let unknown = TraceLine::of_unseen(None).expect("a line");
         assert_eq!(json!(unknown.event), json!({ "type": "unseen", "count": null }));
     }

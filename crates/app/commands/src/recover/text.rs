@@ -7,9 +7,14 @@ use control::StorePlace;
 use control::metadata::{
     DrillReport, Founded, LaterVersions, Recovered, RecoveryNote, RecoveryStatus, RootKeys,
 };
+use control::words::counted;
 
 use crate::output::{Render, printable};
 use crate::store::StoreArgs;
+
+/// Always printed, because nothing in a backup tells whether a target was added after it.
+const LATER_TARGETS: &str =
+    "A backup knows only the replication targets that existed when it was made.";
 
 /// The result of the first half, and the steps up to the second.
 pub(super) fn founded(founded: &Founded, store: &StoreArgs, keyring: Option<&Path>) -> String {
@@ -56,8 +61,9 @@ fn next_steps(store: &StoreArgs, keyring: Option<&Path>) -> String {
 /// What the operator agrees to before the second half.
 pub(super) fn before_finishing(status: &RecoveryStatus, later: LaterVersions) -> String {
     let mut lines = vec![format!(
-        "The cluster has {} machine(s) with {} drive(s).",
-        status.machines, status.drives
+        "The cluster has {} with {}.",
+        counted(status.machines, "machine", "machines"),
+        counted(status.drives, "drive", "drives")
     )];
     if status.awaits_machines {
         lines.push(
@@ -84,6 +90,10 @@ pub(super) fn before_finishing(status: &RecoveryStatus, later: LaterVersions) ->
     lines.join("\n")
 }
 
+fn versions(count: impl fmt::Display) -> String {
+    counted(count, "version", "versions")
+}
+
 impl Render for Recovered {
     fn render(&self, out: &mut String) -> fmt::Result {
         for line in &self.links {
@@ -95,8 +105,12 @@ impl Render for Recovered {
         if self.aborted_uploads > 0 {
             writeln!(
                 out,
-                "{} unfinished multipart upload(s) had lost parts, and were aborted. Their clients must begin again.",
-                self.aborted_uploads
+                "{} aborted because of lost parts. The clients must begin again.",
+                counted(
+                    self.aborted_uploads,
+                    "unfinished multipart upload was",
+                    "unfinished multipart uploads were"
+                )
             )?;
         }
         match self.missing_versions {
@@ -107,11 +121,17 @@ impl Render for Recovered {
             )?,
             count => writeln!(
                 out,
-                "The bytes of {count} version(s) are missing, {} in all. If you have another old drive, add it with \
+                "The bytes of {} are missing, {} in all. If you have another old drive, add it with \
                  `undercroft drive add`.",
+                versions(count),
                 self.missing_bytes
             )?,
         }
+        writeln!(
+            out,
+            "{LATER_TARGETS} If you added one later, repeat its `undercroft replicate add` with the same address, and run \
+             `undercroft recover` again to get its objects back."
+        )?;
         if !self.is_complete() {
             writeln!(
                 out,
@@ -132,26 +152,32 @@ impl Render for DrillReport {
     fn render(&self, out: &mut String) -> fmt::Result {
         let contents = &self.contents;
         writeln!(out, "A recovery of cluster {} from this backup would bring back:", self.cluster)?;
-        writeln!(out, "  {} table(s) with {} item(s)", contents.tables, contents.items)?;
         writeln!(
             out,
-            "  {} tenant(s), {} identities and {} access key(s), {} root's",
-            self.tenants,
-            self.identities,
-            self.access_keys,
+            "  {} with {}",
+            counted(contents.tables, "table", "tables"),
+            counted(contents.items, "item", "items")
+        )?;
+        writeln!(
+            out,
+            "  {}, {} and {}, {} root's",
+            counted(self.tenants, "tenant", "tenants"),
+            counted(self.identities, "identity", "identities"),
+            counted(self.access_keys, "access key", "access keys"),
             if self.has_root_keys { "and also" } else { "but not" }
         )?;
         writeln!(
             out,
-            "  {} bucket(s) with the records of {} version(s)",
-            contents.buckets, contents.versions
+            "  {} with the records of {}",
+            counted(contents.buckets, "bucket", "buckets"),
+            versions(contents.versions)
         )?;
-        writeln!(out, "  the bytes of {} version(s) from the old drives", self.from_old_drives)?;
-        writeln!(out, "  the bytes of {} version(s) from replication targets", self.from_targets)?;
+        writeln!(out, "  the bytes of {} from the old drives", versions(self.from_old_drives))?;
+        writeln!(out, "  the bytes of {} from replication targets", versions(self.from_targets))?;
         writeln!(
             out,
-            "  {} version(s) and delete marker(s) from after the backup",
-            self.later_versions
+            "  {} from after the backup",
+            counted(self.later_versions, "version or delete marker", "versions and delete markers")
         )?;
         if !self.targets.is_empty() {
             writeln!(out, "It would send data to these targets:")?;
@@ -164,12 +190,18 @@ impl Render for DrillReport {
             writeln!(out, "Unknown: {}", printable(obstacle))?;
         }
         match self.missing_versions {
-            0 => writeln!(out, "No version of the backup would lack its bytes."),
+            0 => writeln!(out, "No version of the backup would lack its bytes.")?,
             count => writeln!(
                 out,
-                "The bytes of {count} version(s) were not found, {} in all.",
+                "The bytes of {} were not found, {} in all.",
+                versions(count),
                 self.missing_bytes
-            ),
+            )?,
         }
+        writeln!(
+            out,
+            "{LATER_TARGETS} If you added one later, this drill has not asked it. Make a new backup, or repeat its \
+             `undercroft replicate add` during a recovery to get its objects back."
+        )
     }
 }

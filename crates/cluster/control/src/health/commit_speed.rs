@@ -9,8 +9,10 @@ use std::fmt;
 use placement::{Drive, DriveRole, Layout};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use types::DriveId;
 
 use super::report::{MetadataReport, ReplicaState};
+use crate::words::counted;
 
 /// The drives for which a commit waits. Fast drives are the dedicated ones, or else those of the fastest tier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -39,16 +41,55 @@ impl CommitSpeed {
         Some(Self { waits_for_slow_drives, fast_replicas, majority })
     }
 
-    /// The remedy, if too few replicas are on fast drives. The leader moves by itself.
-    pub(super) fn note(self) -> Option<String> {
+    /// The remedy, if too few replicas are on fast drives. The leader moves by itself. `lost` has the drives that are
+    /// offline or being refilled.
+    pub(super) fn note(self, layout: &Layout, lost: &BTreeSet<DriveId>) -> Option<String> {
         let Self { fast_replicas, majority, .. } = self;
-        (fast_replicas < majority).then(|| {
-            format!(
-                "commits need {majority} metadata replica(s), and fast drives have {fast_replicas}. If no replica is \
-                 moving or down, dedicate more drives, in all machines alike (`undercroft drive dedicate ID`)"
-            )
-        })
+        let fast = fast_drives(layout).filter(|_| fast_replicas < majority)?;
+        let mut remedies = Vec::new();
+        let absent: Vec<String> =
+            lost.iter().map(DriveId::to_string).filter(|id| fast.contains(id)).collect();
+        if !absent.is_empty() {
+            remedies.push(format!(
+                "{} offline or being refilled ({}): bring back or replace what is offline",
+                counted(absent.len(), "fast drive is", "fast drives are"),
+                absent.join(", ")
+            ));
+        }
+        if fast.len() < majority {
+            remedies.push(remedy_for_shortage(layout, fast.len(), majority));
+        }
+        if remedies.is_empty() {
+            remedies.push(
+                "If no replica is moving, check that the fast drives have free space, and are spread evenly across the \
+                 machines"
+                    .to_owned(),
+            );
+        }
+        Some(format!(
+            "commits need {}, and fast drives have {fast_replicas}. {}",
+            counted(majority, "metadata replica", "metadata replicas"),
+            remedies.join(". ")
+        ))
     }
+}
+
+/// The advice for a layout whose `fast` drives are too few for a `majority`.
+fn remedy_for_shortage(layout: &Layout, fast: usize, majority: usize) -> String {
+    let more = counted(majority - fast, "more fast drive", "more fast drives");
+    let mut remedy = match layout.dedicated.is_empty() {
+        true => format!("Add {more} to the fastest tier (`undercroft drive tier ID TIER`)"),
+        false => format!("Dedicate {more} (`undercroft drive dedicate ID`)"),
+    };
+    if layout.nodes().len() > 1 {
+        remedy.push_str(", so that each machine has one");
+    } else if fast == 2 {
+        remedy.push_str(
+            ", or restart the server with `--metadata-replicas 3`: it then tolerates the failure of one drive instead \
+             of two",
+        );
+    }
+    remedy
 }
 
 /// Completes the sentence "Commits …".
@@ -56,7 +97,7 @@ impl fmt::Display for CommitSpeed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match (self.waits_for_slow_drives, self.fast_replicas < self.majority) {
             (false, _) => "wait only for fast drives",
-            (true, true) => "wait for slow drives, which a majority needs",
+            (true, true) => "wait for slow drives, because the quorum needs them",
             (true, false) => "wait for the leader's slow drive, until a fast replica takes over",
         })
     }
@@ -94,13 +135,34 @@ mod tests {
     fn a_commit_is_fast_only_with_the_leader_and_a_majority() {
         for (dedicated, words, has_note) in [
             ([1, 2, 3], "only for fast drives", false),
-            ([1, 2, 8], "a majority needs", true),
+            ([1, 2, 8], "the quorum needs", true),
             ([2, 3, 4], "the leader's slow drive", false),
         ] {
             let speed = with_dedicated(&metadata(), &dedicated);
             assert!(speed.to_string().contains(words), "{speed}");
-            assert_eq!(speed.note().is_some(), has_note, "{speed}");
+            let layout = Layout { dedicated: drives(dedicated), ..layout(1, 8) };
+            assert_eq!(speed.note(&layout, &drives([])).is_some(), has_note, "{speed}");
         }
+    }
+
+    #[test]
+    fn the_remedy_fits_the_cause() {
+        let note = |machines: u64, dedicated: &[u64], lost: &[u64]| {
+            let dedicated = drives(dedicated.iter().copied());
+            let layout = Layout { dedicated, ..layout(machines, 8) };
+            let speed = CommitSpeed::of(&metadata(), &layout).expect("the drives differ");
+            speed.note(&layout, &drives(lost.iter().copied())).expect("a note")
+        };
+        let two = note(1, &[1, 2], &[]);
+        assert!(two.contains("Dedicate 1 more fast drive "), "{two}");
+        assert!(two.contains("--metadata-replicas 3"), "{two}");
+        for other in [note(1, &[1], &[]), note(3, &[1, 2], &[])] {
+            assert!(other.contains("Dedicate") && !other.contains("--metadata"), "{other}");
+        }
+        let unmounted = note(1, &[1, 2, 8], &[7, 8]);
+        assert!(unmounted.contains("offline or being refilled (0000000000000008)"), "{unmounted}");
+        assert!(!unmounted.contains("edicate"), "{unmounted}");
+        assert!(note(1, &[1, 2, 8], &[]).contains("If no replica is moving"));
     }
 
     #[test]

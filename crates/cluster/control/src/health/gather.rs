@@ -258,7 +258,8 @@ impl ServerHealth {
     fn drive(&self, (drive, status, is_now): &Seen) -> DriveReport {
         let place = self.places.get(drive.id);
         let missing = status.missing_bytes;
-        let short = || format!("{missing} bytes are missing. Delete something or add drives");
+        let short =
+            || format!("it needs {missing} more bytes of free space. Delete data or add drives");
         let trouble = place.trouble.or_else(|| (missing > 0).then(short));
         let path = place.path.map(|path| path.display().to_string());
         DriveReport {
@@ -349,7 +350,9 @@ impl HealthSource for ServerHealth {
         report.space = RawSpace::new(totals, &record, &self.shard_uses(held_bytes.unwrap_or(0)));
         report.notes.extend(report.space.note());
         report.notes.extend(encryption);
-        report.notes.extend(report.metadata.speed.and_then(super::CommitSpeed::note));
+        let layout = self.engine.layout();
+        let lost = &report.redundancy.lost;
+        report.notes.extend(report.metadata.speed.and_then(|speed| speed.note(&layout, lost)));
         report.add_cache(self.engine.metrics_snapshot().cache);
         report.jobs = found.jobs;
         for drive in report.nodes.iter_mut().flat_map(|node| &mut node.drives) {
@@ -455,7 +458,7 @@ fn without_lost_drives(metadata: &mut MetadataReport, nodes: &[NodeReport]) {
     };
     for member in metadata.members.iter_mut().filter(|member| !is_there(&member.drive)) {
         (member.is_up, member.state) = (false, ReplicaState::Down);
-        member.trouble.get_or_insert_with(|| "its drive is away".to_owned());
+        member.trouble.get_or_insert_with(|| "its drive is offline".to_owned());
     }
     metadata.available &= metadata.has_majority();
 }

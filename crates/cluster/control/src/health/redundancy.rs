@@ -6,6 +6,8 @@ use objects::ClassForecast;
 use placement::{DriveDomains, ShardGroup, Tolerance};
 use types::DriveId;
 
+use crate::words::counted;
+
 /// From this many machines on, data should survive one of them. The same holds for zones.
 const DOMAINS_MIN: usize = 3;
 
@@ -89,21 +91,26 @@ impl RedundancyReport {
     }
 
     pub(super) fn problems(&self) -> Vec<String> {
-        let counts = [
-            (
-                self.unreadable_objects,
-                "object(s) cannot be read, because they lack more shards than the parity covers: bring back the \
-                 drives that are away or were removed; `undercroft meta verify` names the objects. Those of \
-                 a replicated bucket are refilled from its target: see `undercroft replicate status`",
-            ),
-            (
-                self.unrecoverable,
-                "blob(s) have too few whole shards to be read; the log names their objects",
-            ),
-            (self.under_replicated, "blob(s) have lost some of their redundancy"),
-        ];
-        let counts = counts.into_iter().filter(|(count, _)| *count > 0);
-        let mut problems: Vec<_> = counts.map(|(count, what)| format!("{count} {what}")).collect();
+        let mut problems = Vec::new();
+        if self.unreadable_objects > 0 {
+            problems.push(format!(
+                "{} cannot be read, because more shards are missing than the parity covers: bring back the drives that \
+                 are offline or were removed; `undercroft meta verify` names the objects. If `undercroft replicate status` \
+                 lists their bucket, they are refilled from its target. After a restore or recovery, repeat \
+                 `undercroft replicate add` for each target that was added after the backup",
+                counted(self.unreadable_objects, "object", "objects")
+            ));
+        }
+        if self.unrecoverable > 0 {
+            let blobs = counted(self.unrecoverable, "blob has", "blobs have");
+            problems.push(format!(
+                "{blobs} too few intact shards to be read; the log names the objects"
+            ));
+        }
+        if self.under_replicated > 0 {
+            let blobs = counted(self.under_replicated, "blob has", "blobs have");
+            problems.push(format!("{blobs} reduced redundancy"));
+        }
         if self.refuses_writes() {
             problems.push("too few drives are left to write objects over 1 KiB".to_owned());
         }
@@ -115,14 +122,15 @@ impl RedundancyReport {
             let count = self.exposure[level].by_default;
             if self.exposed_classes(level).any(|class| class.chosen.is_none()) {
                 problems.push(format!(
-                    "new objects and {count} stored blob(s) would not survive the loss of one {domain}, because \
-                     {} puts too many shards into one: add drives to the smaller {domain}s",
+                    "new objects and {} would not survive the loss of one {domain}, because {} puts too many shards \
+                     into a single {domain}: add drives to the smaller {domain}s",
+                    counted(count, "stored blob", "stored blobs"),
                     self.geometry
                 ));
             } else if count > 0 {
                 problems.push(format!(
-                    "{count} blob(s) would not survive the loss of one {domain} until rebalancing has moved or \
-                     re-encoded them"
+                    "{} would not survive the loss of one {domain} until rebalancing has moved or re-encoded the data",
+                    counted(count, "blob", "blobs")
                 ));
             }
         }
@@ -143,8 +151,9 @@ impl RedundancyReport {
             let count = self.exposure[level].chosen;
             if count > 0 {
                 warnings.push(format!(
-                    "{count} blob(s) keep the geometry that their class chose, and would not survive the loss of one \
-                     {domain}: copy their objects into a class with more parity"
+                    "{} the geometry of a storage class that you set, and would not survive the loss of one {domain}: \
+                     copy the objects into a class with more parity",
+                    counted(count, "blob has", "blobs have")
                 ));
             }
         }

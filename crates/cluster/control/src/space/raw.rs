@@ -105,6 +105,18 @@ impl RawSpace {
         ]
     }
 
+    /// The bytes of objects that fit at `geometry`, in all and from now on. It assumes that the drives fill evenly.
+    pub(crate) fn usable_in_words(&self, geometry: Geometry) -> String {
+        let usable = |raw| ByteSize(share(raw, geometry.data() as u64, geometry.parity() as u64));
+        let for_shards =
+            self.total_bytes.saturating_sub(self.other_bytes).saturating_sub(self.reserved_bytes);
+        format!(
+            "about {} for objects at {geometry}, of which {} is free",
+            usable(for_shards),
+            usable(self.free_bytes)
+        )
+    }
+
     /// When the drives will be full, or why that is unknown.
     pub fn forecast_in_words(&self) -> String {
         let Some(growth) = self.growth_bytes_per_day else {

@@ -3,13 +3,14 @@
 use std::convert::Infallible;
 use std::path::PathBuf;
 
-use host::watch::NewDriveError;
+use host::watch::{NewDriveError, REFILL_ORDER_LIFETIME};
 use membership::nodes::{self, NodeError, Role};
 use objects::Failure;
 use placement::{Drive, Layout};
 pub use placement::{DriveRole, DriveTier};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use types::units::TimeSpan;
 use types::{DriveId, ErrorKind, NodeId};
 
 use crate::handles::Control;
@@ -85,6 +86,7 @@ pub struct RemoveDrive {
 }
 
 /// Recreates a lost drive of the machine that receives the request, in the drive's empty directory. Repair refills it.
+/// If the directory is not empty yet, the request stays pending for 15 minutes.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ReplaceDrive {
     /// The drive's id.
@@ -125,6 +127,20 @@ pub struct DriveInfo {
     pub scrubbed_at_ms: Option<u64>,
     /// Its directory on its node.
     pub path: String,
+    /// Seconds until its pending replacement expires; `null` without one, and for the drives of other machines.
+    pub replacement_expires_in_s: Option<u64>,
+}
+
+impl DriveInfo {
+    /// The warning about a pending replacement, without a full stop.
+    pub fn replacement_warning(&self) -> Option<String> {
+        let left = TimeSpan::from_secs(self.replacement_expires_in_s?);
+        Some(format!(
+            "the replacement of drive {} is pending for another {left}: if {} becomes empty in that time, the server \
+             rebuilds the drive there, even if its disk is only unmounted",
+            self.id, self.path
+        ))
+    }
 }
 
 /// A drive after a change of its role.
@@ -177,7 +193,7 @@ pub struct NewDrive {
 #[derive(Debug, thiserror::Error)]
 pub enum DrivesError {
     /// The layout has no such drive.
-    #[error("there is no drive {0}")]
+    #[error("there is no drive {0}: `undercroft drive list` shows the ids")]
     Unknown(DriveId),
     /// Only the drive's own node can replace it.
     #[error("drive {0} is not one of this machine: ask on node {1}")]
@@ -329,12 +345,16 @@ impl Operation for ReplaceDrive {
             return Err(DrivesError::OnOtherNode(id, node));
         }
         let note = match control.drives.await_refill(id).await {
-            true => "It was recreated, and repair refills it: see status.",
-            false => {
-                "It is recreated once its directory is empty: see status. If the server restarts first, repeat this command."
-            }
+            true => "It was recreated, and repair refills it: see status.".to_owned(),
+            false => format!(
+                "The drive has not been recreated yet. The request stays pending for {}, or until the server restarts. \
+                 In that time the server rebuilds the drive as soon as its directory is empty, even if its disk is only \
+                 unmounted. `undercroft drive list` shows the time left. If you mount the new disk later, repeat this \
+                 command.",
+                TimeSpan(REFILL_ORDER_LIFETIME)
+            ),
         };
-        Ok(NewDrive { id, node, wanted: state, path: path_hint, note: note.to_owned() })
+        Ok(NewDrive { id, node, wanted: state, path: path_hint, note })
     }
 }
 
@@ -344,6 +364,7 @@ pub(crate) fn listed(control: &Control, report: &Report) -> Vec<DriveInfo> {
     let info = |drive: Drive| {
         let mut reports = report.nodes.iter().flat_map(|node| &node.drives);
         let report = reports.find(|report| report.id == drive.id);
+        let time_left = control.drives.refill_time_left(drive.id);
         DriveInfo {
             id: drive.id,
             node: drive.node,
@@ -357,6 +378,7 @@ pub(crate) fn listed(control: &Control, report: &Report) -> Vec<DriveInfo> {
             free_bytes: report.filter(|it| it.capacity_bytes > 0).map(|it| it.room_bytes),
             scrubbed_at_ms: report.and_then(|report| report.scrubbed_at_ms),
             path: drive.path_hint,
+            replacement_expires_in_s: time_left.map(|left| left.as_secs()),
         }
     };
     drives.into_iter().map(info).collect()

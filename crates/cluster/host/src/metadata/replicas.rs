@@ -94,6 +94,11 @@ impl Keeper {
         self.raft.replace(drive);
     }
 
+    /// Withdraws [`Keeper::replace`], because the drive was not recreated.
+    pub(crate) fn cancel_replace(&self, drive: DriveId) {
+        self.raft.cancel_replace(drive);
+    }
+
     /// A drive is no longer there, and neither is what it had.
     pub fn lost(&self, drive: DriveId) {
         self.places.lock().unwrap_or_else(PoisonError::into_inner).insert(drive, None);

@@ -1,9 +1,10 @@
 //! Drives that operators want while the server runs: new ones, and lost ones made anew. Written by whoever asks, read by the
 //! watch, which opens them.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use placement::{Drive, DriveRole, DriveTier, Layout};
 use runtime::disk::Disk;
@@ -15,6 +16,10 @@ use crate::cluster::{Cluster, Found, Maker, Place, Places, look_at, on_thread};
 use crate::home::MachineFiles;
 use crate::metadata::Keeper;
 use crate::places::META_INSIDE;
+
+/// How long a drive's replacement stays pending. An operator may order it just before swapping the disk. It must expire,
+/// because a directory that is empty later may be a mount point without its disk.
+pub const REFILL_ORDER_LIFETIME: Duration = Duration::from_secs(15 * 60);
 
 /// See the module. Cheap to clone.
 #[derive(Clone)]
@@ -79,9 +84,17 @@ struct Asked {
     /// Drives of this machine.
     own: HashSet<DriveId>,
     /// Those that may be made anew in their empty places.
-    refill: HashSet<DriveId>,
+    refill: HashMap<DriveId, RefillOrder>,
     /// Those that the watch does not know yet.
     new: Vec<Watched>,
+}
+
+#[derive(Default)]
+struct RefillOrder {
+    /// On the monotonic clock.
+    expires_at: Duration,
+    /// Set once the drive's directory has been formatted.
+    is_recreated: bool,
 }
 
 impl DriveOrders {
@@ -129,13 +142,14 @@ impl DriveOrders {
         asked.new.push(Watched::new(id, node, path));
     }
 
-    /// Lets a lost drive be made anew once its place is empty; whether it is one of this machine.
+    /// Lets the drive be recreated if its directory is empty within [`REFILL_ORDER_LIFETIME`]. Returns `false` if the
+    /// drive is on another machine.
     pub fn refill(&self, drive: DriveId) -> bool {
         let mut asked = self.asked();
         if !asked.own.contains(&drive) {
             return false;
         }
-        asked.refill.insert(drive);
+        asked.refill.entry(drive).or_default().expires_at = self.now() + REFILL_ORDER_LIFETIME;
         if let Some(keeper) = &self.keeper {
             keeper.replace(drive);
         }
@@ -158,6 +172,12 @@ impl DriveOrders {
         !self.may_refill(drive)
     }
 
+    /// The time until the drive's pending replacement expires; `None` without one.
+    pub fn refill_time_left(&self, drive: DriveId) -> Option<Duration> {
+        let expires_at = self.asked().refill.get(&drive)?.expires_at;
+        expires_at.checked_sub(self.now())
+    }
+
     /// Moves the metadata replicas of a machine without peers off the drives that leave `layout`.
     pub fn follow(&self, layout: &Layout) {
         if let Some(keeper) = &self.keeper {
@@ -172,17 +192,45 @@ impl DriveOrders {
 
     /// Whether a refill was asked for.
     pub(super) fn may_refill(&self, drive: DriveId) -> bool {
-        self.asked().refill.contains(&drive)
+        self.asked().refill.contains_key(&drive)
     }
 
-    /// It is in service.
-    pub(super) fn is_done(&self, drive: DriveId) {
-        self.asked().refill.remove(&drive);
+    /// Notes that the drive's directory has been formatted.
+    pub(super) fn note_recreated(&self, drive: DriveId) {
+        if let Some(order) = self.asked().refill.get_mut(&drive) {
+            order.is_recreated = true;
+        }
+    }
+
+    /// Ends the drive's order, because the drive has come into service.
+    pub(super) fn finish(&self, drive: DriveId) {
+        self.end_order(&mut self.asked(), drive);
+    }
+
+    /// Ends the drive's order if its time is up.
+    pub(super) fn expire(&self, drive: DriveId, now: Duration) {
+        let mut asked = self.asked();
+        if asked.refill.get(&drive).is_some_and(|order| order.expires_at <= now) {
+            self.end_order(&mut asked, drive);
+            tracing::info!(%drive, "the pending replacement of the drive has expired");
+        }
+    }
+
+    /// A recreated drive keeps its permission for a new metadata replica, which is made only after the drive has opened.
+    fn end_order(&self, asked: &mut Asked, drive: DriveId) {
+        let is_unused = asked.refill.remove(&drive).is_some_and(|order| !order.is_recreated);
+        if is_unused && let Some(keeper) = &self.keeper {
+            keeper.cancel_replace(drive);
+        }
     }
 
     /// Those that came since this was asked last.
     pub(super) fn take_new(&self) -> Vec<Watched> {
         std::mem::take(&mut self.asked().new)
+    }
+
+    fn now(&self) -> Duration {
+        self.maker.runtime().clock.monotonic()
     }
 
     fn asked(&self) -> MutexGuard<'_, Asked> {

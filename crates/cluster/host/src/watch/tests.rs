@@ -165,6 +165,40 @@ async fn serve_leaves_an_empty_place_alone_and_says_what_to_do() {
 }
 
 #[tokio::test]
+async fn a_replacement_may_be_ordered_before_the_swap_but_expires() {
+    let mut place = Place::new(false).await;
+    let orders = place.watch.orders();
+    let drive = place.id(2);
+    let unmount = |place: &Place, disk: &str| {
+        std::fs::rename(place.path("node-2"), place.path(disk)).expect("moved");
+        std::fs::create_dir(place.path("node-2")).expect("an empty mount point");
+    };
+    assert!(orders.refill(drive));
+    place.look_around().await;
+    assert!(orders.refill_time_left(drive).is_some(), "the drive still works");
+    unmount(&place, "old");
+    place.until("recreated", |place| place.sweeps.load(Ordering::SeqCst) == 1).await;
+    assert_eq!(orders.refill_time_left(drive), None);
+
+    // The operator repeats the command, and a quarter of an hour passes.
+    assert!(orders.refill(drive));
+    let clock = place.cluster.maker.runtime().clock.clone();
+    let later = clock.monotonic() + Duration::from_secs(15 * 60);
+    let DriveWatch { shared, drives, .. } = &mut place.watch;
+    drives[1].go_on(shared, later);
+    while drives[1].task.is_some() {
+        clock.sleep(Duration::from_millis(2)).await;
+        drives[1].go_on(shared, later);
+    }
+    unmount(&place, "new");
+    place.until("away", |place| !place.attached(2)).await;
+    place.look_around().await;
+    assert!(!place.attached(2));
+    assert!(!place.path("node-2/drive.json").exists());
+    place.close().await;
+}
+
+#[tokio::test]
 async fn another_directory_of_the_same_drive_is_opened_anew() {
     let mut place = Place::new(false).await;
     let former = place.cluster.carrier.store_of(place.id(1)).expect("open");

@@ -117,7 +117,7 @@ pub enum NodeError {
         state: NodeState,
     },
     /// There never was such a node.
-    #[error("there is no node {0}")]
+    #[error("there is no node {0}: `undercroft node list` shows the ids")]
     Unknown(NodeId),
     /// The table of transitions does not have it.
     #[error("node {id} is {} and cannot become {}", from.name(), to.name())]
