@@ -71,7 +71,9 @@ fn assert_starts_with_two_lost(server: &Server) {
     let health = server.health();
     let allowed = health["drives_may_be_lost_now"].as_u64().expect("a number of drives");
     assert!(drives_in(&health, "refilling") as u64 + allowed <= 2, "{health:#}");
-    server.await_log("2 of 5 drives missing or being refilled. Everything can be read; 0 more");
+    server.await_log(
+        "2 of 5 drives missing or being refilled. Everything can be read, and the store tolerates no further drive",
+    );
 }
 
 #[test]
