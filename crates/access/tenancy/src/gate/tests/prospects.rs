@@ -55,7 +55,7 @@ async fn only_a_condition_that_a_request_could_meet_counts_as_met() {
 async fn a_final_star_asks_about_any_resource_unless_the_action_lists_an_account() {
     let tenant = TestTenant::new().await;
     let statements = [
-        allow("s3:*", "arn:aws:s3:::photos/home/*"),
+        allow("s3:*", "arn:aws:s3:::photos/mine/*"),
         allow("s3:*", "arn:aws:s3:::team-*"),
         allow("dynamodb:*", "arn:aws:dynamodb:*:*:table/orders"),
         allow("iam:CreateAccessKey", "arn:aws:iam::*:user/${aws:username}"),
@@ -64,8 +64,8 @@ async fn a_final_star_asks_about_any_resource_unless_the_action_lists_an_account
     let tables = "arn:aws:dynamodb:us-east-1:000000000001:table";
     for (action, arn, is_offered) in [
         ("s3:PutObject", "arn:aws:s3:::photos/*", true),
-        ("s3:PutObject", "arn:aws:s3:::photos/home/a/*", true),
-        ("s3:PutObject", "arn:aws:s3:::photos/work/*", false),
+        ("s3:PutObject", "arn:aws:s3:::photos/mine/a/*", true),
+        ("s3:PutObject", "arn:aws:s3:::photos/team/*", false),
         ("s3:PutObject", FILE, false),
         ("s3:CreateBucket", "arn:aws:s3:::*", true),
         ("s3:DeleteBucket", "arn:aws:s3:::other-*", false),
