@@ -50,6 +50,7 @@ pub struct Profile {
     pub value_bytes: usize,
     /// Whether an empty store can be filled from another.
     pub imports: bool,
+    /// Whether each check runs once or twice.
     pub passes: Passes,
 }
 
