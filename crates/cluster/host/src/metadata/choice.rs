@@ -310,7 +310,7 @@ mod tests {
         for (drives, asked, says) in [
             (5, 0, "even"),
             (5, 2, "even"),
-            (9, 7, "cost"),
+            (9, 7, "more than 5 replicas"),
             (4, 5, "at most 3"),
             (2, 3, "at most 1"),
         ] {
