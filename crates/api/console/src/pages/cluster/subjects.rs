@@ -13,18 +13,23 @@ pub(super) enum Subject {
 }
 
 /// The beginnings of sentences. They count before [`PARTS`], because a cause may quote any words.
-const BEGINNINGS: [(&str, Subject); 8] = [
+const BEGINNINGS: [(&str, Subject); 10] = [
     ("drive ", Subject::Drive),
     ("the metadata replica ", Subject::Metadata),
     ("the metadata store ", Subject::Metadata),
     ("metadata has ", Subject::Metadata),
+    ("this site", Subject::Standby),
+    ("the worker `site` ", Subject::Standby),
     ("the replication of ", Subject::Replication),
     ("`undercroft replicate list`", Subject::Replication),
     ("the events of ", Subject::Events),
     ("`undercroft event list`", Subject::Events),
 ];
-const PARTS: [(&str, Subject); 5] = [
+const PARTS: [(&str, Subject); 7] = [
+    // The sentences on lost and moved shards mention a backup only as a point in time.
+    (" after the backup", Subject::Other),
     (" has lost the events of ", Subject::Events),
+    (" takes writes too", Subject::Standby),
     ("the standby", Subject::Standby),
     ("`undercroft site ", Subject::Standby),
     ("`undercroft meta holds`", Subject::Backups),
@@ -61,6 +66,23 @@ impl Subject {
             Self::Events => Some(("Show the event targets", "events")),
             Self::Backups => Some(("Show the backups", "backups")),
             Self::Other => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_problem_is_sorted_by_its_cause() {
+        for (problem, subject) in [
+            ("the search for shards that moved after the backup waits for a", Subject::Other),
+            ("the scheduled backup into /backups fails: no space", Subject::Backups),
+            ("https://b.example takes writes too, until the older primary", Subject::Standby),
+            ("this site's role (primary) is not in force yet: no answer", Subject::Standby),
+        ] {
+            assert_eq!(Subject::of(problem), subject, "{problem}");
         }
     }
 }
