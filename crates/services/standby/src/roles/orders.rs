@@ -10,7 +10,12 @@ pub enum OrderRefusal {
     /// Only a primary takes this order.
     #[error("this site is not the primary: run the command at the primary")]
     NotPrimary,
-    /// A site that leads cannot be promoted or rejoin.
+    /// A repeated promotion. The advice must not name the other site, which may be lost.
+    #[error(
+        "this site is the primary already, so nothing was changed: `undercroft site status` shows the roles"
+    )]
+    AlreadyPrimary,
+    /// A site that leads cannot rejoin.
     #[error("this site is the primary: run the command at the other site")]
     IsPrimary,
     /// An earlier order is under way.
@@ -62,7 +67,7 @@ impl SiteStanding {
                 return Ok(self.in_role(SiteRole::TakingOver));
             }
             SiteRole::TakingOver => return Err(OrderRefusal::Changing),
-            SiteRole::Primary | SiteRole::HandingOver => return Err(OrderRefusal::IsPrimary),
+            SiteRole::Primary | SiteRole::HandingOver => return Err(OrderRefusal::AlreadyPrimary),
         }
         if let Some(other) = other {
             if other.leads() && !self.state.refuses_primary {

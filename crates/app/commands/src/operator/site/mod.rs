@@ -24,8 +24,8 @@ use crate::values;
 pub enum SiteCommand {
     /// Make an empty cluster the standby of this one.
     ///
-    /// Tenants, identities, buckets, tables and the definitions of queues then follow to it. The command returns when
-    /// the copy has begun, and can be repeated. See docs/operate/standby.md.
+    /// Tenants, identities, buckets, tables and the definitions of queues then follow to it, and its own access keys stop
+    /// working. The command returns when the copy has begun, and can be repeated. See docs/operate/standby.md.
     Add(Box<AddSiteArgs>),
     /// Show the roles, and what a failover would lose.
     Status(CallArgs),
@@ -179,17 +179,18 @@ impl AddSiteArgs {
     fn run(self) -> anyhow::Result<()> {
         let key = RemoteKey::of_file(&self.key_file)?.credentials;
         ensure!(key.session_token.is_none(), "give a root key, not a temporary one");
-        output::progress(
-            "The other cluster gets the access keys of this one. Its own keys stop working for good, also those of its \
-             credentials.json and its settings.",
-        );
         self.call.run(AddSite {
             to: SecretUrl(self.to),
             own_url: self.own_url.map(SecretUrl),
             access_key: key.access_key_id,
             secret_key: key.secret_access_key,
             keep_deleted_secs: self.keep_deleted.map(|time| time.as_secs()),
-        })
+        })?;
+        output::progress(
+            "The other cluster gets the access keys of this one. Its own keys stop working for good, also those of its \
+             credentials.json and its settings.",
+        );
+        Ok(())
     }
 }
 

@@ -69,7 +69,7 @@ pub(super) fn before_promotion(
 ) -> anyhow::Result<OrderQuestion> {
     let url = &pair.other.url;
     if matches!(pair.role, RoleName::Primary | RoleName::HandingOver) {
-        bail!(OrderRefusal::IsPrimary);
+        bail!(OrderRefusal::AlreadyPrimary);
     }
     ensure!(
         !pair.other.role.is_some_and(leads) || pair.refuses_primary,

@@ -64,7 +64,8 @@ def wrong_pairings(pair: Pair) -> None:
     full.refuses(*add, saying="operator add --root")
     empty.ask("operator", "add", "--root")
     own_key = pair.key_file(full)
-    empty.refuses(*pair.add_command(empty, full, own_key), saying="not empty")
+    swapped = empty.run(*pair.add_command(empty, full, own_key))
+    assert swapped.returncode == 1 and "not empty" in swapped.stderr and "keys stop working" not in swapped.stderr, swapped
     full.refuses(*pair.add_command(full, full, own_key), saying="is this cluster")
     full.refuses(*pair.add_command(full, empty, own_key), saying="was not made the standby")
     # This address is not loopback. If the server did connect, it would reach the test's own line.
@@ -79,6 +80,7 @@ def wrong_pairings(pair: Pair) -> None:
     empty.refuses("site", "promote", "--yes", saying="primary answers")
     empty.refuses("site", "switchover", "--yes", saying="not the primary")
     full.refuses("site", "rejoin", "--yes", saying="is the primary")
+    full.refuses("site", "promote", "--yes", saying="is the primary already")
     for order in ("switchover", "remove"):
         assert full.run("site", order).returncode == 1, "an order needs consent"
     write_some(round.work())
