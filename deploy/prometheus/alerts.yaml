@@ -56,7 +56,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} objects of {{ $labels.job }} cannot be read."
-          description: Run undercroft status, and bring back the drives that are away or were removed.
+          description: Run undercroft status, and bring back the drives that are offline or were removed.
       - alert: UndercroftObjectsUnrecoverable
         expr: max by (namespace, job) (undercroft_objects_unrecoverable) > 0
         for: 1m
