@@ -38,7 +38,7 @@ BACKLOG_STEP_S = max(0.5, 8 * SCALE)
 BACKLOG_STEPS = 4
 CONNECTIONS = 32
 POLL_S = 0.2
-# At half the rate, the generator runs and rests in turns of this length.
+# At half the rate, the generator runs for this time, and then rests for at least as long.
 TURN_S = 0.05
 CATCH_UP_LIMIT_S = 1800
 PROCESSORS = sorted(os.sched_getaffinity(0))
@@ -70,17 +70,17 @@ class Server(MortalSite):
         self.host = self.endpoint.removeprefix("http://")
         self.runs = 0
 
-    def load(self, load: Load, seconds: float, is_halved: bool = False) -> Any:
-        """Each run has a new bucket or table."""
+    def load(self, load: Load, seconds: float, rest_s: float = 0) -> Any:
+        """Each run has a new bucket or table. With `rest_s`, the generator stops for that time after each turn."""
         self.runs += 1
         name = f"--{'bucket' if load.words[0] == 's3' else 'table'}=run-{self.runs}"
         flags = [name, "--keep", "--random-keys", "--json", f"--concurrency={CONNECTIONS}", f"--duration={int(1000 * seconds * load.time_share)}ms"]
         command = [os.environ["UC_BINARY"], "bench", *load.words, f"--endpoint={self.endpoint}", *flags]
         with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as generator:
-            while is_halved and generator.poll() is None:
-                for order in (signal.SIGSTOP, signal.SIGCONT):
+            while rest_s and generator.poll() is None:
+                for order, wait_s in ((signal.SIGSTOP, rest_s), (signal.SIGCONT, TURN_S)):
                     generator.send_signal(order)
-                    time.sleep(TURN_S)
+                    time.sleep(wait_s)
             report, errors = generator.communicate()
         assert generator.returncode == 0, errors
         total = json.loads(report)["total"]
@@ -150,7 +150,10 @@ def cost(load: Load, alone: Server, pair: Pair) -> float:
 
 
 def lag(load: Load, pair: Pair, peak: float) -> None:
-    report, losses = sampled(functools.partial(pair.primary.load, load, STEADY_S, is_halved=True), pair.primary.loss_s)
+    # The server works on open requests during a rest, so a turn and its rest must last as long as two requests.
+    request_s = CONNECTIONS / peak
+    rest_s = max(TURN_S, 2 * request_s - TURN_S)
+    report, losses = sampled(functools.partial(pair.primary.load, load, STEADY_S, rest_s), pair.primary.loss_s)
     rate = report["requests_per_second"]
     figures = f"{statistics.median(losses):.2f} s behind, at most {max(losses):.2f} s, and {losses[-1]:.2f} s at the end"
     print(f"  {STEADY_S * load.time_share:.1f} s at {rate:.0f} a second ({100 * rate / peak:.0f} % of the peak): {figures}", flush=True)
