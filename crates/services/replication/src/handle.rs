@@ -1,7 +1,9 @@
 //! Adds, lists, resyncs and removes links.
 
+use std::collections::BTreeSet;
+
 use bucket_rules::{ReplicationRule, ReplicationRules};
-use feed::{ConsumerStatus, Feed, FeedEdit, FeedRescan, FeedStore};
+use feed::{ConsumerStatus, Feed, FeedEdit, FeedRecord, FeedRescan, FeedStore};
 use kv::control::{self, FORMAT_VERSION, REPLICATION_TARGET};
 use kv::{Batch, Write, transact};
 use object_records::change::REPLICATION_CONSUMERS;
@@ -257,13 +259,29 @@ impl Replication {
     /// Those of the store.
     #[runtime::boxed]
     pub async fn links(&self) -> Result<Vec<LinkStatus>, ReplicationError> {
-        let targets =
+        self.read_links(None).await
+    }
+
+    /// The links of the buckets that have or had this name. It reads the progress of no others.
+    ///
+    /// # Errors
+    /// Those of the store.
+    #[runtime::boxed]
+    pub async fn links_of(&self, bucket: &str) -> Result<Vec<LinkStatus>, ReplicationError> {
+        self.read_links(Some(bucket)).await
+    }
+
+    async fn read_links(&self, bucket: Option<&str>) -> Result<Vec<LinkStatus>, ReplicationError> {
+        let mut targets =
             control::read_all::<ReplicationTarget>(&*self.feeds.kv, REPLICATION_TARGET).await?;
+        targets.retain(|(target, _)| bucket.is_none_or(|bucket| target.bucket == bucket));
         if targets.is_empty() {
             return Ok(Vec::new());
         }
-        let (mut consumers, mut links) =
-            (self.feeds.consumers(REPLICATION_CONSUMERS, |_| true).await?, Vec::new());
+        let feeds = BTreeSet::from_iter(targets.iter().map(|(it, _)| it.bucket_id.get()));
+        let is_wanted = |record: &FeedRecord| feeds.contains(&record.feed.0);
+        let mut consumers = self.feeds.consumers(REPLICATION_CONSUMERS, is_wanted).await?;
+        let mut links = Vec::new();
         let epoch = feed::read_epoch(&*self.feeds.kv).await?;
         for (mut target, _) in targets {
             target.recovery.enter(epoch);
@@ -294,10 +312,8 @@ impl Replication {
         bucket: &str,
         name: Option<&str>,
     ) -> Result<LinkStatus, ReplicationError> {
-        let mut links = self.links().await?;
-        links.retain(|it| {
-            it.target.bucket == bucket && name.is_none_or(|name| it.target.name == name)
-        });
+        let mut links = self.links_of(bucket).await?;
+        links.retain(|it| name.is_none_or(|name| it.target.name == name));
         if links.iter().any(|link| !link.is_orphan) {
             links.retain(|link| !link.is_orphan);
         }

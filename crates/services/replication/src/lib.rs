@@ -30,6 +30,7 @@ mod wire;
 
 pub use error::ReplicationError;
 pub use handle::{LinkStatus, NewLink, Replication, RuleOptions};
+pub use limits::TargetLimits;
 pub use recovery::{
     CheckPass, FailureReasons, LinkRecovery, RecoveryWorker, RefillPass, TargetReader,
 };

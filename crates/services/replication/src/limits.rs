@@ -13,10 +13,11 @@ use crate::handle::{Replication, RuleOptions};
 /// The options of `replicate add` that bind the tenant. The default is that of a target which 0.3 has stored.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct TargetLimits {
+pub struct TargetLimits {
     /// `None` when the choice is not recorded. The target then keeps deleted versions unless a rule already deletes.
-    pub(crate) keeps_deleted: Option<bool>,
-    pub(crate) prefix: String,
+    pub keeps_deleted: Option<bool>,
+    /// The prefix of each rule must begin with this.
+    pub prefix: String,
     pub(crate) only_new: bool,
 }
 

@@ -39,8 +39,9 @@ pub struct ReplicationTarget {
     pub is_unversioned: bool,
     /// The most bytes a second.
     pub bandwidth: Option<u64>,
+    /// The operator's limits on its rules.
     #[serde(default)]
-    pub(crate) limits: TargetLimits,
+    pub limits: TargetLimits,
     /// The key's id, a colon and its secret; for a temporary key also a line feed and its token.
     /// `host` reseals the field of this name in a rotation of the keyring.
     pub(crate) sealed_secret: String,

@@ -315,6 +315,36 @@ impl TableBackups {
         Ok(all)
     }
 
+    /// Up to `max` of a tenant's wanted transfers behind the id `after`, the oldest first. It reads no earlier ones, and
+    /// stops when it has enough.
+    ///
+    /// # Errors
+    /// Those of the store.
+    #[runtime::boxed]
+    pub async fn list_after(
+        &self,
+        owner: AccountId,
+        after: &str,
+        max: usize,
+        is_wanted: &(dyn Fn(&Transfer) -> bool + Sync),
+    ) -> Result<Vec<Transfer>, KvError> {
+        let all = KeyRange::prefix(&TABLE_TRANSFER.prefix(&[&owner])?);
+        // The position comes from a client, so it may be no id.
+        let start = TABLE_TRANSFER.key(&[&owner, &after]).ok();
+        let range = start.and_then(|start| all.starting_at(start)).unwrap_or(all);
+        let mut cursor = Cursor::live(&*self.kv, range);
+        let mut found = Vec::new();
+        while found.len() < max
+            && let Some(entry) = cursor.next().await?
+        {
+            let transfer: Transfer = control::decode(&entry.key, &entry.value)?;
+            if transfer.id.as_str() > after && !transfer.is_deleted() && is_wanted(&transfer) {
+                found.push(transfer);
+            }
+        }
+        Ok(found)
+    }
+
     /// The latest restore into a table of this name, if it is among the tenant's recent transfers.
     ///
     /// # Errors

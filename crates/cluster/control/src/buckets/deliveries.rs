@@ -77,9 +77,9 @@ impl Control {
     ) -> Result<Vec<LinkInfo>, ReplicationError> {
         let is_wanted = |link: &&LinkStatus| {
             let is_own = link.progress.as_ref().is_some_and(|status| status.tenant == tenant);
-            is_own && !link.is_orphan && link.target.bucket == bucket
+            is_own && !link.is_orphan
         };
-        let links = self.replication().links().await?;
+        let links = self.replication().links_of(bucket).await?;
         Ok(links.iter().filter(is_wanted).map(LinkInfo::new).collect())
     }
 

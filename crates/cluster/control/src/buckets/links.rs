@@ -113,6 +113,15 @@ pub struct LinkInfo {
     pub prefixes: Vec<String>,
     /// Whether the target keeps all versions that clients delete for good.
     pub keeps_deleted: bool,
+    /// Whether one of its rules selects only versions with certain tags.
+    #[serde(default)]
+    pub has_tag_filter: bool,
+    /// The operator's limits. `prefixes` and `keeps_deleted` describe the rules, which the tenant may change within them.
+    #[serde(default)]
+    pub limits: LinkLimits,
+    /// The target's region.
+    #[serde(default)]
+    pub region: String,
     /// `current`, `sending`, `resyncing`, `unverified` or `failing`; `unused` while no enabled rule names it.
     pub state: String,
     /// The versions that a running resync has passed.
@@ -147,6 +156,15 @@ pub struct LinkInfo {
     /// Its backlog.
     #[serde(flatten)]
     pub backlog: FeedBacklog,
+}
+
+/// The options of a link that bind the bucket's tenant.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct LinkLimits {
+    /// Whether no rule may delete versions at the target; null for a target that 0.3 has stored.
+    pub keeps_deleted: Option<bool>,
+    /// The prefix of each rule must begin with this.
+    pub prefix: String,
 }
 
 /// A change that has not reached the target, and is retried apart from the others.
@@ -405,6 +423,12 @@ impl LinkInfo {
             kind: target.kind.as_str().to_owned(),
             bandwidth: target.bandwidth,
             keeps_deleted: rules.iter().all(|rule| rule.deletes != Some(true)),
+            has_tag_filter: rules.iter().any(|rule| !rule.tags.is_empty()),
+            limits: LinkLimits {
+                keeps_deleted: target.limits.keeps_deleted,
+                prefix: target.limits.prefix.clone(),
+            },
+            region: target.region.clone(),
             prefixes: rules.into_iter().map(|rule| rule.prefix).collect(),
             state: word.to_owned(),
             scanned: state.and_then(|state| Some(state.rescan.as_ref()?.done)),

@@ -11,8 +11,8 @@ use tables::recovery::{RECOVERY_MAX_DAYS, RecoveryWindow};
 use tenancy::action::{DeleteBackup, DescribeBackup, DescribeContinuousBackups, ListBackups};
 
 use super::{
-    arn, find, millis, own_table, page, refusal, refuse_failed, seconds, service, table_arn,
-    without_nulls,
+    TransferFilter, arn, find, millis, own_table, page, refusal, refuse_failed, seconds, service,
+    table_arn, without_nulls,
 };
 use crate::call::{Call, write};
 use crate::error::{ApiError, ApiResult};
@@ -78,26 +78,29 @@ pub(in crate::ops) async fn list(call: &Call, request: Request) -> ApiResult<Vec
     let wanted = request.backup_type.as_deref().unwrap_or("USER");
     let (from, until) =
         (request.time_range_lower_bound.map(millis), request.time_range_upper_bound.map(millis));
-    let mut all = super::list(call, "backup", request.table_name.as_deref()).await?;
-    all.retain(|it| {
+    let is_wanted = |it: &Transfer| {
         let is_within =
             Some(it.began_at_ms) >= from && until.is_none_or(|until| it.began_at_ms < until);
         // A script that keeps its newest backups must not count a failed one, so only `ALL` lists those.
         let is_of_type =
             it.status() != TransferStatus::Failed && details(call, it)["BackupType"] == wanted;
         is_within && (wanted == "ALL" || is_of_type)
-    });
+    };
+    let table = request.table_name.as_deref();
+    let filter = TransferFilter { noun: "backup", table, is_wanted: &is_wanted };
     let position = (request.exclusive_start_backup_arn.as_deref(), request.limit);
     let mut reply =
-        page(call, &all, position, ["BackupSummaries", "LastEvaluatedBackupArn"], |backup| {
+        page(call, &filter, position, ["BackupSummaries", "LastEvaluatedBackupArn"], |backup| {
             let mut summary = details(call, backup);
             summary["TableName"] = backup.table.name.as_str().into();
             summary["TableArn"] = table_arn(call, backup).into();
             summary["TableId"] = source(call, backup)["TableId"].take();
             summary
-        })?;
+        })
+        .await?;
     if wanted == "ALL" && request.exclusive_start_backup_arn.is_none() {
-        let restores = super::list(call, "restore", request.table_name.as_deref()).await?;
+        let filter = TransferFilter { noun: "restore", table, is_wanted: &|_| true };
+        let restores = super::list(call, &filter, None, usize::MAX).await?;
         if !restores.is_empty() {
             let newest = restores.iter().rev().take(RESTORES_MAX);
             reply["Restores"] = newest.map(restore_summary).collect();

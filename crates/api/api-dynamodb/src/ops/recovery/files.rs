@@ -19,8 +19,8 @@ use tenancy::{Author, BucketRef, ObjectRef, Refusal, Requester};
 use types::BucketName;
 
 use super::{
-    arn, find, list, millis, own_table, page, refusal, required, seconds, service, table_arn,
-    without_nulls,
+    TransferFilter, arn, find, millis, own_table, page, refusal, required, seconds, service,
+    table_arn, without_nulls,
 };
 use crate::call::{Call, read, write};
 use crate::error::{ApiError, ApiResult, Code};
@@ -283,17 +283,18 @@ async fn summaries(
     [noun, name]: [&str; 2],
     members: &[&str],
 ) -> ApiResult<Vec<u8>> {
-    let all = list(call, noun, request.table_arn.as_deref()).await?;
+    let filter = TransferFilter { noun, table: request.table_arn.as_deref(), is_wanted: &|_| true };
     let reply = page(
         call,
-        &all,
+        &filter,
         (request.next_token.as_deref(), request.max_results),
         [name, "NextToken"],
         |transfer| {
             let mut whole = describe(call, transfer);
             members.iter().map(|member| (*member, whole[member].take())).collect()
         },
-    )?;
+    )
+    .await?;
     write(&reply)
 }
 

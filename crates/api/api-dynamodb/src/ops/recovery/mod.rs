@@ -115,24 +115,38 @@ fn failure_text(failure: &TransferFailure) -> String {
     format!("failed at {} with {}: {}", date(failure.at_ms), failure.code, failure.message)
 }
 
-/// The caller's transfers of one kind, of one table or of all, the oldest first.
-async fn list(call: &Call, noun: &str, table: Option<&str>) -> ApiResult<Vec<Transfer>> {
-    let (table, own) =
-        (table.map(|it| call.table_itself(Some(it))).transpose()?, call.principal.account);
-    let Some(backups) = &call.config.backups else { return Ok(Vec::new()) };
-    let mut all =
-        backups.list(Some(own)).await.map_err(|error| ApiError::new(Code::Unavailable, error))?;
-    all.retain(|it| {
-        it.noun() == noun
-            && table.as_ref().is_none_or(|table| table.owner == own && table.name == it.table.name)
-    });
-    Ok(all)
+/// The caller's transfers that a list shows.
+struct TransferFilter<'a> {
+    noun: &'a str,
+    /// `None` for all tables.
+    table: Option<&'a str>,
+    is_wanted: &'a (dyn Fn(&Transfer) -> bool + Sync),
 }
 
-/// The reply with up to `limit` of `all` behind the ARN `after`. `names` are those of the list and of the next position.
-fn page(
+/// Up to `max` transfers behind the ARN `after`, the oldest first.
+async fn list(
     call: &Call,
-    all: &[Transfer],
+    filter: &TransferFilter<'_>,
+    after: Option<&str>,
+    max: usize,
+) -> ApiResult<Vec<Transfer>> {
+    let table = filter.table.map(|it| call.table_itself(Some(it))).transpose()?;
+    let own = call.principal.account;
+    let Some(backups) = &call.config.backups else { return Ok(Vec::new()) };
+    let is_wanted = |it: &Transfer| {
+        it.noun() == filter.noun
+            && table.as_ref().is_none_or(|table| table.owner == own && table.name == it.table.name)
+            && (filter.is_wanted)(it)
+    };
+    let after = after.and_then(|arn| arn.rsplit('/').next()).unwrap_or_default();
+    let found = backups.list_after(own, after, max, &is_wanted).await;
+    found.map_err(|error| ApiError::new(Code::Unavailable, BackupError::from(error)))
+}
+
+/// The reply with up to `limit` transfers behind the ARN `after`. `names` are those of the list and of the next position.
+async fn page(
+    call: &Call,
+    filter: &TransferFilter<'_>,
     (after, limit): (Option<&str>, Option<i64>),
     names: [&str; 2],
     summary: impl Fn(&Transfer) -> Json,
@@ -140,8 +154,7 @@ fn page(
     let mut breaches = Breaches::default();
     let limit = breaches.limit(limit, 100);
     breaches.finish()?;
-    let after = after.and_then(|arn| arn.rsplit('/').next());
-    let rest = &all[all.partition_point(|it| Some(it.id.as_str()) <= after)..];
+    let rest = list(call, filter, after, limit + 1).await?;
     let mut reply = json!({ names[0]: Vec::from_iter(rest.iter().take(limit).map(summary)) });
     if let Some(last) = rest.get(limit.saturating_sub(1)).filter(|_| rest.len() > limit) {
         reply[names[1]] = arn(call, last).into();

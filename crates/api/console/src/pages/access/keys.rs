@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 use iam::{EntityKind, IamError, KeyInfo};
 use serde_json::{Value, json};
+use tenancy::access_keys::KeyConfiguration;
 use tenancy::identity::SourceKey;
 use tenancy::{AccessKey, CredentialKind};
+use types::{AccessKeyId, ErrorKind};
 
 use super::client_settings::ClientSettings;
 use super::documents::ShownDocument;
@@ -161,13 +163,34 @@ pub(super) async fn reveal(
 
 pub(super) async fn set_disabled(visit: &Visit, owner: KeyOwner, is_disabled: bool) -> Outcome {
     let (iam, actor) = visit.iam()?;
-    iam.set_key_disabled(&actor, owner.user(visit)?, visit.form.required("key")?, is_disabled)
-        .await?;
-    Ok(Reply::Back)
+    let id = visit.form.required("key")?;
+    let reply = if is_disabled { reply_to_revocation(visit, id).await? } else { Reply::Back };
+    iam.set_key_disabled(&actor, owner.user(visit)?, id, is_disabled).await?;
+    Ok(reply)
 }
 
 pub(super) async fn delete(visit: &Visit, owner: KeyOwner) -> Outcome {
     let (iam, actor) = visit.iam()?;
-    iam.delete_key(&actor, owner.user(visit)?, visit.form.required("key")?).await?;
-    Ok(Reply::Back)
+    let id = visit.form.required("key")?;
+    let reply = reply_to_revocation(visit, id).await?;
+    iam.delete_key(&actor, owner.user(visit)?, id).await?;
+    Ok(reply)
+}
+
+/// The answer to a form that disables or deletes the key `id`: a warning, if a configuration keeps the key valid.
+///
+/// Call it before the change, because it reads the key's record. Send it only after the change, because it asks no gate.
+pub(in crate::pages) async fn reply_to_revocation(visit: &Visit, id: &str) -> Outcome {
+    let Ok(key) = AccessKeyId::new(id) else { return Ok(Reply::Back) };
+    let found = visit.config.control.keyring.access_keys.configuration_of(&key).await;
+    let unread = |_| {
+        Problem::of_kind(ErrorKind::Unavailable, "Nothing was changed: the key could not be read.")
+    };
+    let Some(configuration) = found.map_err(unread)? else { return Ok(Reply::Back) };
+    let data = json!({
+        "id": id,
+        "is_own_site": configuration == KeyConfiguration::Own,
+        "next": visit.here.as_str(),
+    });
+    Reply::page("access/configured_key.html", data)
 }

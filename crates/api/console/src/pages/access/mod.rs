@@ -9,7 +9,7 @@ pub(super) mod grants;
 mod groups;
 mod holders;
 mod key_limits;
-mod keys;
+pub(super) mod keys;
 mod listing;
 mod policies;
 mod users;
@@ -148,6 +148,7 @@ pub(super) static SECTION: MenuSection = MenuSection {
         "templates/access/policy.html",
         "templates/access/keys.html",
         "templates/access/new_key.html",
+        "templates/access/configured_key.html",
         "templates/access/explain.html",
         "assets/access.css",
         "assets/new-key.js",

@@ -1,9 +1,11 @@
 //! The default encryption of a bucket.
 
+use control::encryption::kms::ListKmsKeys;
+use http::Method;
 use serde_json::{Value, json};
 use xml::Element;
 
-use super::stored::{BucketStore, SettingKind};
+use super::stored::{BucketStore, SettingKind, unless_unset};
 use crate::reply::{Outcome, Reply};
 use crate::visit::Visit;
 
@@ -18,6 +20,15 @@ pub(super) fn view(root: &Element) -> Value {
         "key": root.at(&format!("Rule/{DEFAULT}/KMSMasterKeyID")),
         "blocks_customer_keys": root.at("Rule/BlockedEncryptionTypes/EncryptionType") == "SSE-C",
     })
+}
+
+/// The enabled keys of the bucket's tenant. `None` unless the visitor is an operator of that tenant: no face lists keys.
+pub(super) async fn key_choices(visit: &Visit, store: &BucketStore<'_>) -> Option<Vec<String>> {
+    let tenant = visit.require_operator().ok()?.key.account.to_string();
+    let call = store.call(Method::GET, ENCRYPTION.0).header("x-amz-expected-bucket-owner", &tenant);
+    unless_unset(Box::pin(call.send()).await.map(drop)).ok()?;
+    let keys = visit.operate(ListKmsKeys { tenant: Some(tenant) }).await.ok()?;
+    Some(keys.into_iter().filter(|key| key.is_enabled).map(|key| key.name).collect())
 }
 
 /// Keeps the parts of the rule that the form lacks.

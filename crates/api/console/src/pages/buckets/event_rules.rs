@@ -1,14 +1,15 @@
 //! The forms of a bucket's events: its rules, and new targets for them.
 
 use control::buckets::deliveries::WebhookTest;
-use http::Method;
+use http::{Method, StatusCode};
 use serde_json::json;
 use types::{ErrorKind, QueueName};
 use xml::Element;
 
-use super::event_targets::{TargetChoices, TargetName, TopicFacts};
+use super::event_targets::{TargetName, TopicFacts};
 use super::feeds::{self, NOTIFICATION};
 use super::stored::{BucketStore, rule_position};
+use crate::faces::FaceCall;
 use crate::problem::Problem;
 use crate::reply::{Outcome, Reply};
 use crate::visit::Visit;
@@ -35,7 +36,13 @@ pub(super) async fn add(visit: &Visit) -> Outcome {
     let filter = Element::branch("Filter", [Element::branch("S3Key", filters)]);
     let children = [arn, filter].into_iter().chain(events);
     root.children.push(Element::branch(&format!("{element}Configuration"), children));
-    save(&store, &root).await.map_err(|problem| {
+    Box::pin(saving(&store, &root).send()).await.map_err(|problem| {
+        if let Some(other) = missing_target(&problem, &root).filter(|it| *it != target) {
+            let missing = other.in_words();
+            return Problem::invalid(format!(
+                "An existing rule names {missing}, which does not exist. Delete that rule first."
+            ));
+        }
         match problem.message.strip_prefix(BAD_TARGET) {
             Some(cause) => Problem::invalid(cause).at("target"),
             None => problem,
@@ -57,12 +64,32 @@ pub(super) async fn add(visit: &Visit) -> Outcome {
     Reply::page("buckets/webhook.html", data)
 }
 
+/// S3 refuses to save a rule whose target is gone, so two such rules can only be deleted together.
 pub(super) async fn delete(visit: &Visit) -> Outcome {
     let store = BucketStore::of(visit)?;
     let mut root = store.read(NOTIFICATION).await?;
     root.children.remove(rule_position(&root, visit.form.text("seen"))?);
-    save(&store, &root).await?;
-    Ok(Reply::Back)
+    loop {
+        // The other rules stay as they are, so their queues need neither a test nor a policy that admits them.
+        let call = saving(&store, &root).header("x-amz-skip-destination-validation", "true");
+        let Err(problem) = Box::pin(call.send()).await else { return Ok(Reply::Back) };
+        let Some(target) = missing_target(&problem, &root) else { return Err(problem) };
+        if !visit.form.is_checked("with_missing") {
+            let message = format!(
+                "Nothing was deleted: another rule names {}, which does not exist. Such a rule cannot be saved again.",
+                target.in_words()
+            );
+            return Err(Problem::new(StatusCode::CONFLICT, "MissingTarget", message));
+        }
+        root.children.retain(|rule| TargetName::of_rule(rule) != target);
+    }
+}
+
+/// The target of one of the rules in `root`, if S3 has refused them because it does not exist.
+fn missing_target(problem: &Problem, root: &Element) -> Option<TargetName> {
+    let cause = problem.message.strip_prefix(BAD_TARGET)?;
+    let missing = cause.strip_suffix(" does not exist.")?;
+    root.children.iter().map(TargetName::of_rule).find(|target| target.in_words() == missing)
 }
 
 pub(super) async fn create_queue(visit: &Visit) -> Outcome {
@@ -75,8 +102,8 @@ pub(super) async fn create_queue(visit: &Visit) -> Outcome {
     Ok(Reply::Back)
 }
 
-/// Answers with a page, because a redirect could not carry the secret. The webhook stays after a failed test: a receiver
-/// that verifies signatures cannot pass before it has that secret.
+/// Answers with a page, because a redirect could not carry the secret. It sends no test event: the right to create a
+/// webhook does not make the server post to it.
 pub(super) async fn create_webhook(visit: &Visit) -> Outcome {
     let store = bucket_with_events(visit).await?;
     let target = TargetName { name: visit.form.required("name")?.to_owned(), is_queue: false };
@@ -85,8 +112,7 @@ pub(super) async fn create_webhook(visit: &Visit) -> Outcome {
         attributes["bearer-token"] = token.into();
     }
     // CreateTopic would give an existing webhook the new address.
-    let listed = TargetChoices::list(&store.client).await.topics.unwrap_or_default();
-    if listed.contains(&target.name) || TopicFacts::read(visit, &target).await?.kind.is_some() {
+    if target.topic_exists(visit).await? {
         let message = "A target of this name exists.";
         return Err(Problem::of_kind(ErrorKind::Conflict, message).at("name"));
     }
@@ -97,7 +123,6 @@ pub(super) async fn create_webhook(visit: &Visit) -> Outcome {
         "name": target.name,
         "is_new": true,
         "signing_secret": TopicFacts::read(visit, &target).await?.signing_secret,
-        "test_error": failed_test(visit, &target, store.bucket).await?,
     });
     Reply::page("buckets/webhook.html", data)
 }
@@ -116,8 +141,7 @@ async fn bucket_with_events(visit: &Visit) -> Result<BucketStore<'_>, Problem> {
     Ok(store)
 }
 
-/// The whole cause, if a webhook fails the test. Call it only after a face has let the visitor create the webhook, or
-/// send the bucket's events to it.
+/// The whole cause, if a webhook fails the test. Call it only after S3 has let the visitor send the bucket's events to it.
 async fn failed_test(
     visit: &Visit,
     target: &TargetName,
@@ -132,7 +156,6 @@ async fn failed_test(
 }
 
 /// This setting has no DELETE: an empty document removes it.
-async fn save(store: &BucketStore<'_>, root: &Element) -> Result<(), Problem> {
-    let call = store.call(Method::PUT, NOTIFICATION.0).body(root.to_string()).checksummed();
-    Box::pin(call.send()).await.map(drop)
+fn saving<'a>(store: &'a BucketStore<'_>, root: &Element) -> FaceCall<'a> {
+    store.call(Method::PUT, NOTIFICATION.0).body(root.to_string()).checksummed()
 }

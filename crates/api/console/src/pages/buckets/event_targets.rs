@@ -2,10 +2,11 @@
 
 use serde::Serialize;
 use serde_json::{Value, json};
+use xml::Element;
 
 use crate::faces::FaceClient;
 use crate::fields::Fields;
-use crate::problem::Problem;
+use crate::problem::{Problem, UnlessDenied as _};
 use crate::visit::Visit;
 
 /// A queue and a webhook may have the same name.
@@ -19,7 +20,7 @@ pub(super) struct TargetName {
 #[derive(Serialize)]
 pub(super) struct TargetChoices {
     queues: Option<Vec<String>>,
-    pub(super) topics: Option<Vec<String>>,
+    topics: Option<Vec<String>>,
 }
 
 /// The attributes that SNS gives the visitor. It keeps back the address and the secret of an operator's target.
@@ -44,6 +45,15 @@ impl TargetName {
         Self { name: name.to_owned(), is_queue }
     }
 
+    pub(super) fn of_rule(rule: &Element) -> Self {
+        Self::of_arn(&[rule.at("Queue"), rule.at("Topic")].concat())
+    }
+
+    /// As S3's refusals name it.
+    pub(super) fn in_words(&self) -> String {
+        format!("the {} {}", if self.is_queue { "queue" } else { "target" }, self.name)
+    }
+
     /// The field `target` is `KIND:NAME` from a list, or a typed name with the field `kind`.
     pub(super) fn chosen(form: &Fields) -> Result<Self, Problem> {
         let missing = || Problem::invalid("Choose the target of the events.").at("target");
@@ -60,6 +70,24 @@ impl TargetName {
         let region = visit.config.control.gate.region();
         Ok(format!("arn:aws:{service}:{region}:{}:{}", visit.login()?.who.account, self.name))
     }
+
+    /// Whether the tenant has a webhook or NATS target of this name. Fails if the visitor cannot find that out.
+    pub(super) async fn topic_exists(&self, visit: &Visit) -> Result<bool, Problem> {
+        let client = visit.client()?;
+        let listed = Box::pin(client.sns("ListTopics", &json!({}))).await;
+        if let Some(reply) = listed.unless_denied()? {
+            return Ok(topic_names(&reply).contains(&self.name));
+        }
+        let input = json!({ "TopicArn": self.arn(visit)? });
+        match Box::pin(client.sns("GetTopicAttributes", &input)).await {
+            Ok(_) => Ok(true),
+            Err(problem) if problem.code == "NotFound" => Ok(false),
+            Err(problem) if problem.is_denied() => Err(Problem::denied(
+                "Nothing was created. To check that the name is free, you need sns:ListTopics or sns:GetTopicAttributes.",
+            )),
+            Err(problem) => Err(problem.at("name")),
+        }
+    }
 }
 
 impl TargetChoices {
@@ -68,9 +96,13 @@ impl TargetChoices {
         let topics = Box::pin(client.sns("ListTopics", &json!({}))).await;
         Self {
             queues: queues.ok().map(|reply| names(&reply["QueueUrls"], |url| url)),
-            topics: topics.ok().map(|reply| names(&reply["Topics"], |topic| &topic["TopicArn"])),
+            topics: topics.ok().as_ref().map(topic_names),
         }
     }
+}
+
+fn topic_names(reply: &Value) -> Vec<String> {
+    names(&reply["Topics"], |topic| &topic["TopicArn"])
 }
 
 /// The last parts of the URLs or ARNs in a list, which may be absent.

@@ -84,7 +84,7 @@ fn event_rule(rule: &Element, states: &BTreeMap<TargetName, Value>) -> Value {
         let mut filters = rule.find("Filter/S3Key")?.children.iter();
         Some(filters.find(|it| it.at("Name").eq_ignore_ascii_case(name))?.at("Value"))
     };
-    let target = TargetName::of_arn(&[rule.at("Queue"), rule.at("Topic")].concat());
+    let target = TargetName::of_rule(rule);
     json!({
         "seen": fingerprint(rule),
         "delivery": states.get(&target),
@@ -110,13 +110,14 @@ async fn replication_rules(
         let target = rule.at("Destination/Bucket").rsplit(':').next().unwrap_or_default();
         let link = links.iter().find(|link| link.name == target);
         let is_on = |path: &str| rule.at(path) == "Enabled";
+        let is_backup = link.is_some_and(|it| it.limits.keeps_deleted == Some(true));
         let prefix = ["Prefix", "Filter/Prefix", "Filter/And/Prefix"].map(|path| rule.at(path));
         json!({
             "target": target,
             "is_enabled": is_on("Status"),
             "prefix": prefix.concat(),
             "has_tags": rule.find("Filter/Tag").or(rule.find("Filter/And/Tag")).is_some(),
-            "deletes": is_on("DeleteReplication/Status") && link.is_none_or(|it| !it.keeps_deleted),
+            "deletes": is_on("DeleteReplication/Status") && !is_backup,
             "delivery": link.filter(|_| is_on("Status")).map(|link| link_view(visit, link)),
         })
     };

@@ -16,14 +16,18 @@ use crate::visit::Visit;
 
 /// One page examines this many users, and as many groups and roles.
 const HOLDERS_PER_PAGE: usize = 100;
+/// A list ends early after the holder with which its policies and their retold statements exceed this.
+const LIST_BUDGET_BYTES: usize = 256 << 10;
 const MEMBERS_NAMED_MAX: usize = 20;
 
 /// Reads the policies of users, groups and roles.
 struct PolicyReader<'a> {
     visit: &'a Visit,
     bucket: &'a str,
-    /// By ARN; `None` for a policy that the visitor may not read.
+    /// By ARN; `None` for a policy that the visitor may not read, or that cannot be retold.
     managed: BTreeMap<String, Option<Vec<BucketStatement>>>,
+    /// The part of [`LIST_BUDGET_BYTES`] that the present list has used.
+    spent_bytes: usize,
 }
 
 /// The policies of one holder that apply to the bucket.
@@ -41,7 +45,8 @@ pub(super) async fn show(visit: &Visit) -> Outcome {
         "" => Some(Vec::new()),
         _ => statements::about(store.bucket, text),
     });
-    let mut reader = PolicyReader { visit, bucket: store.bucket, managed: BTreeMap::new() };
+    let mut reader =
+        PolicyReader { visit, bucket: store.bucket, managed: BTreeMap::new(), spent_bytes: 0 };
     let mut holders = Vec::new();
     for kind in [EntityKind::User, EntityKind::Group, EntityKind::Role] {
         holders.push((kind.word(), Box::pin(reader.page(kind)).await?));
@@ -51,6 +56,7 @@ pub(super) async fn show(visit: &Visit) -> Outcome {
         "state": access["state"],
         "by_acl": access["by_acl"],
         "is_suppressed": access["is_suppressed"],
+        "may_read_policy": access["policy"].is_string(),
         "of_bucket": of_bucket,
         "holders": holders,
     });
@@ -68,12 +74,22 @@ impl PolicyReader<'_> {
         };
         let mut rows = Vec::new();
         let mut unread = 0;
+        let mut examined = 0;
+        let mut next = page.marker;
+        self.spent_bytes = 0;
         for identity in &page.items {
+            let name = &identity.head().name;
+            if self.spent_bytes > LIST_BUDGET_BYTES {
+                next = Some(name.to_ascii_lowercase());
+                break;
+            }
+            examined += 1;
             if !may_hold_policies(identity) {
                 continue;
             }
-            let name = &identity.head().name;
             let held = self.held_by(kind.named(name)).await?;
+            let shown = held.policies.iter().flat_map(|(_, statements)| statements);
+            self.spent_bytes += shown.map(BucketStatement::weight).sum::<usize>();
             unread += usize::from(held.has_unread);
             if !held.policies.is_empty() {
                 rows.push(json!({
@@ -86,10 +102,10 @@ impl PolicyReader<'_> {
         }
         Ok(Some(json!({
             "rows": rows,
-            "examined": page.items.len(),
+            "examined": examined,
             "unread": unread,
             "from": from,
-            "next": page.marker,
+            "next": next,
         })))
     }
 
@@ -102,16 +118,21 @@ impl PolicyReader<'_> {
         for policy in attached.unwrap_or_default() {
             if !self.managed.contains_key(&policy.arn) {
                 let text = managed_text(self.visit, &policy.arn).await?;
-                let found = text.and_then(|text| statements::about(self.bucket, &text));
+                let found = text.and_then(|text| self.retell(&text));
                 self.managed.insert(policy.arn.clone(), found);
             }
             held.add(policy.name, self.managed.get(&policy.arn).cloned().flatten());
         }
         for name in inline.unwrap_or_default() {
             let text = iam.get_inline(&actor, holder, &name).await.unless_denied()?;
-            held.add(name, text.and_then(|text| statements::about(self.bucket, &text)));
+            held.add(name, text.and_then(|text| self.retell(&text)));
         }
         Ok(held)
+    }
+
+    fn retell(&mut self, policy: &str) -> Option<Vec<BucketStatement>> {
+        self.spent_bytes += policy.len();
+        statements::about(self.bucket, policy)
     }
 
     /// The first members of a group and their number; `None` for other holders, and if the visitor may not see them.

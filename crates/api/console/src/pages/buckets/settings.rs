@@ -58,6 +58,7 @@ pub(super) async fn show(visit: &Visit) -> Outcome {
         "datasets": Box::pin(snapshots::view(visit, &store)).await?,
         "feeds": Box::pin(feeds::view(visit, &store)).await?,
         "encryption": encryption.as_ref().map(encryption::view),
+        "kms_keys": Box::pin(encryption::key_choices(visit, &store)).await,
         "access_log": Box::pin(access_log::view(&store)).await?,
         "offers": Box::pin(offers(visit, store.bucket)).await?,
         "tags": tags.as_ref().map(tags::of),
@@ -72,6 +73,9 @@ async fn offers(visit: &Visit, bucket: &str) -> Result<BTreeMap<&'static str, bo
     let mut offers = visit.may_each(&CHANGES, &format!("arn:aws:s3:::{bucket}")).await?;
     let any = |is_queue| TargetName { name: "*".to_owned(), is_queue }.arn(visit);
     offers.insert("CreateQueue", visit.may("sqs:CreateQueue", &any(true)?).await?);
-    offers.insert("CreateTopic", visit.may("sns:CreateTopic", &any(false)?).await?);
+    let topic = any(false)?;
+    // The form first checks that the name is free.
+    let may_check = visit.may_any(&["sns:ListTopics", "sns:GetTopicAttributes"], &topic).await?;
+    offers.insert("CreateTopic", may_check && visit.may("sns:CreateTopic", &topic).await?);
     Ok(offers)
 }

@@ -20,6 +20,10 @@ const OF_TENANT: [&str; 4] = [
     "s3:GetAccountPublicAccessBlock",
     "s3:PutAccountPublicAccessBlock",
 ];
+/// Each wildcard of a resource can leave a pattern of keys that is nearly as long as the resource. This bounds both.
+const WILDCARDS_MAX: usize = 16;
+/// About the HTML around one statement.
+const STATEMENT_BYTES: usize = 256;
 
 /// One statement, as far as it concerns the bucket.
 #[derive(Clone, Debug, Serialize)]
@@ -56,11 +60,23 @@ enum Token {
     Variable,
 }
 
-/// `None` if the text is no policy.
+/// `None` if the text is no policy, or if a resource has too many wildcards to retell.
 pub(super) fn about(bucket: &str, policy: &str) -> Option<Vec<BucketStatement>> {
     let document: Value = serde_json::from_str(policy).ok()?;
-    let statements = members(&document["Statement"]).iter();
-    Some(statements.filter_map(|statement| retell(bucket, statement)).collect())
+    let mut retold = Vec::new();
+    for statement in members(&document["Statement"]) {
+        let (resources, _) = element(statement, "Resource");
+        retold.extend(retell(statement, Coverage::of(bucket, &resources)?));
+    }
+    Some(retold)
+}
+
+impl BucketStatement {
+    /// About the bytes that it adds to a page.
+    pub(super) fn weight(&self) -> usize {
+        let texts = self.keys.iter().chain(&self.conditions).chain(&self.principals);
+        STATEMENT_BYTES + texts.map(String::len).sum::<usize>()
+    }
 }
 
 /// The texts of an element such as `Action`, or else those of `NotAction`, and whether they are negated.
@@ -72,14 +88,17 @@ fn element<'a>(statement: &'a Value, name: &str) -> (Vec<&'a str>, bool) {
     (texts.collect(), !negated.is_null())
 }
 
-fn retell(bucket: &str, statement: &Value) -> Option<BucketStatement> {
-    let (resources, excepts_keys) = element(statement, "Resource");
-    let mut listed = Coverage::of(bucket, &resources);
+/// `listed` is the coverage of its resources. `None` if it does not concern the bucket.
+fn retell(statement: &Value, mut listed: Coverage) -> Option<BucketStatement> {
+    let (_, excepts_keys) = element(statement, "Resource");
     let has_all_keys = listed.keys.contains("*");
     let on_bucket = listed.has_bucket != excepts_keys;
     let on_objects = if excepts_keys { !has_all_keys } else { !listed.keys.is_empty() };
     // An exception with a variable may or may not mean this bucket.
     let is_open = excepts_keys && listed.has_variable;
+    if !(on_bucket || on_objects || is_open) {
+        return None;
+    }
     let (actions, excepts_actions) = element(statement, "Action");
     let names = |action: &str| {
         actions.iter().any(|pattern| matches_ignoring_case(pattern, action)) != excepts_actions
@@ -93,7 +112,7 @@ fn retell(bucket: &str, statement: &Value) -> Option<BucketStatement> {
         action.starts_with("s3:") && !is_common && !OF_TENANT.contains(action)
     };
     let has_other_actions = action::all().map(|known| known.name).filter(is_other).any(names);
-    if !(on_bucket || on_objects || is_open) || (abilities.is_empty() && !has_other_actions) {
+    if abilities.is_empty() && !has_other_actions {
         return None;
     }
     let tests = statement["Condition"].as_object().into_iter().flat_map(|all| all.values());
@@ -119,19 +138,27 @@ fn retell(bucket: &str, statement: &Value) -> Option<BucketStatement> {
 }
 
 impl Coverage {
-    fn of(bucket: &str, patterns: &[&str]) -> Self {
+    /// `None` if a pattern has too many wildcards.
+    fn of(bucket: &str, patterns: &[&str]) -> Option<Self> {
         let arn = format!("arn:aws:s3:::{bucket}");
         let mut coverage = Self::default();
         for pattern in patterns {
+            if pattern.matches('*').count() + pattern.matches("${").count() > WILDCARDS_MAX {
+                return None;
+            }
             let has_bucket = remainders(pattern, &arn).contains(&"");
             let mut keys = remainders(pattern, &format!("{arn}/"));
             keys.retain(|rest| !rest.is_empty());
+            // One star before many `?` also leaves many.
+            if keys.len() > WILDCARDS_MAX {
+                return None;
+            }
             let before_keys = pattern.split('/').next().unwrap_or_default();
             coverage.has_variable |= before_keys.contains("${") && (has_bucket || !keys.is_empty());
             coverage.has_bucket |= has_bucket;
             coverage.keys.extend(keys.into_iter().map(str::to_owned));
         }
-        coverage
+        Some(coverage)
     }
 }
 
@@ -213,6 +240,18 @@ mod tests {
             let found = found.map(|it| (it.abilities.join(" "), Vec::from_iter(it.keys).join(" ")));
             assert_eq!(found.unwrap_or_default(), (abilities.into(), keys.into()), "{resource}");
         }
+    }
+
+    #[test]
+    fn a_resource_with_many_wildcards_is_not_retold() {
+        let is_retold = |resource: String| {
+            let statement = json!({ "Effect": "Deny", "Action": "s3:*", "Resource": resource });
+            about("docs", &json!({ "Statement": statement }).to_string()).is_some()
+        };
+        assert!(is_retold(format!("arn:aws:s3:::docs/{}", "a*".repeat(16))));
+        assert!(!is_retold("*".repeat(2000)));
+        assert!(!is_retold(format!("arn:aws:s3:::{}", "${aws:username}".repeat(17))));
+        assert!(!is_retold(format!("*{}", "?".repeat(2000))));
     }
 
     #[test]

@@ -46,7 +46,23 @@ pub(super) async fn add(visit: &Visit) -> Outcome {
 }
 
 pub(super) async fn change(visit: &Visit) -> Outcome {
-    save(visit, AddLink { replace: true, ..request(visit)? }).await
+    let request = AddLink { replace: true, ..request(visit)? };
+    if request.prefix.is_some() {
+        require_one_prefix(visit, &request).await?;
+    }
+    save(visit, request).await
+}
+
+/// A new prefix replaces that of every rule. The tenant may have added rules since the page was shown.
+async fn require_one_prefix(visit: &Visit, request: &AddLink) -> Result<(), Problem> {
+    let mut links = visit.operate(ListLinks).await?;
+    links.retain(|it| it.bucket == request.bucket && Some(&it.name) == request.name.as_ref());
+    if BTreeSet::from_iter(links.iter().flat_map(|it| &it.prefixes)).len() > 1 {
+        return Err(Problem::invalid(
+            "Nothing was changed: the bucket's rules for this target have several prefixes, and yours would replace them all.",
+        ));
+    }
+    Ok(())
 }
 
 async fn save(visit: &Visit, request: AddLink) -> Outcome {

@@ -11,6 +11,7 @@ use usage::{GroupBy, UsageQuery, UsageReport};
 
 use super::paging::ListPage;
 use super::suspension;
+use crate::pages::access::keys::reply_to_revocation;
 use crate::problem::Problem;
 use crate::reply::{Link, Outcome, Reply};
 use crate::visit::Visit;
@@ -67,8 +68,10 @@ pub(super) async fn create_key(visit: &Visit) -> Outcome {
 }
 
 pub(super) async fn delete_key(visit: &Visit) -> Outcome {
-    visit.operate(RemoveKey { id: visit.form.required("id")?.to_owned() }).await?;
-    Ok(Reply::Back)
+    let id = visit.form.required("id")?;
+    let reply = reply_to_revocation(visit, id).await?;
+    visit.operate(RemoveKey { id: id.to_owned() }).await?;
+    Ok(reply)
 }
 
 pub(super) async fn set_quota(visit: &Visit) -> Outcome {

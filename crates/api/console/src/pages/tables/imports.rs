@@ -5,7 +5,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::history::{History, ListShape, PAGE_ROWS};
-use super::shape::{TableClient, table_arn, typed_keys, typed_name};
+use super::shape::{TableClient, TableShape, table_arn, text_of, typed_keys, typed_name};
 use crate::pages::access::grants::{bucket_choices, posted_bucket};
 use crate::pages::buckets::listing::ListPage;
 use crate::problem::{Problem, UnlessDenied as _};
@@ -31,6 +31,7 @@ pub(super) async fn show(visit: &Visit) -> Outcome {
         let described = Box::pin(client.dynamodb("DescribeImport", &input)).await;
         if let Some(mut reply) = described.unless_denied()? {
             *row = reply["ImportTableDescription"].take();
+            row["fewer_items"] = fewer_items(visit, row).await?.into();
         }
     }
     let data = json!({
@@ -42,20 +43,39 @@ pub(super) async fn show(visit: &Visit) -> Outcome {
     Reply::page("tables/imports.html", data)
 }
 
-/// The link of an export fills in `bucket` and `prefix`, and names its table as `like`, whose keys the form then suggests.
+/// The number of items that the table of a completed import has, if that is lower than the number of rows read.
+async fn fewer_items(visit: &Visit, import: &Value) -> Result<Option<u64>, Problem> {
+    if import["ImportStatus"] != "COMPLETED" {
+        return Ok(None);
+    }
+    let name = text_of(&import["TableCreationParameters"]["TableName"]);
+    let table = same_table(visit, name, text_of(&import["TableId"])).await?;
+    let items = table.and_then(|table| table.facts["ItemCount"].as_u64());
+    Ok(items.filter(|items| Some(*items) < import["ProcessedItemCount"].as_u64()))
+}
+
+/// `None` if the visitor may not describe the table, or if it was deleted: a later one may have its name.
+async fn same_table(visit: &Visit, name: &str, id: &str) -> Result<Option<TableShape>, Problem> {
+    match (TableClient { client: visit.client()?, name }).describe().await {
+        Err(problem) if problem.code == "ResourceNotFoundException" => Ok(None),
+        shape => Ok(shape.unless_denied()?.filter(|shape| shape.facts["TableId"] == id)),
+    }
+}
+
+/// The link of an export fills in `bucket` and `prefix`. It names its table as `like` and `like_id`, and the form
+/// suggests that table's keys.
 pub(super) async fn show_form(visit: &Visit) -> Outcome {
+    let like = visit.query.optional("like");
     let mut keys = None;
-    if let Some(name) = visit.query.optional("like") {
-        match (TableClient { client: visit.client()?, name }).describe().await {
-            Err(problem) if problem.code == "ResourceNotFoundException" => {}
-            shape => keys = shape.unless_denied()?.map(|shape| shape.keys),
-        }
+    if let Some(name) = like {
+        keys = same_table(visit, name, visit.query.text("like_id")).await?.map(|table| table.keys);
     }
     let data = json!({
         "may_import": visit.may("dynamodb:ImportTable", &table_arn(visit, "*")?).await?,
         "buckets": bucket_choices(visit).await?,
         "bucket": visit.query.text("bucket"),
         "prefix": visit.query.text("prefix"),
+        "like": like,
         "keys": keys,
     });
     Reply::page("tables/import.html", data)

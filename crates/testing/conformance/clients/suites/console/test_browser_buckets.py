@@ -2,6 +2,7 @@
 
 import json
 import urllib.parse
+from typing import Any
 
 from harness.console.chromium import Tab, launch
 from harness.console.harness import ENDPOINT, ROOT, ConsoleCase, Visitor, admin, allow, client, link, main, new_tenant, new_user, unique, wait_for
@@ -50,6 +51,105 @@ class Guards(ConsoleCase):
         self.assertNotIn(urllib.parse.urlsplit(hook.url).netloc, page.html)
         page = self.console.submit("/cluster/events", "AddEventTarget", name=unique("dead"), url=hook.url)
         self.assert_shows(page, "test event was not delivered", "503", "whsec_")
+
+    def test_a_new_webhook_needs_a_free_name_and_gets_no_request(self) -> None:
+        owner = new_tenant(unique("tenant"))
+        bucket = unique("hooks")
+        client("s3", owner).create_bucket(Bucket=bucket)
+        path = f"/buckets/{bucket}/settings"
+        sns = client("sns", owner)
+        hook = self.enterContext(receiver())
+        arn = sns.create_topic(Name="taken", Attributes={"push-endpoint": hook.url})["TopicArn"]
+        before = sns.get_topic_attributes(TopicArn=arn)["Attributes"]
+        rights = ["s3:*", "sns:CreateTopic", "sns:SetTopicAttributes"]
+        blind = Visitor(new_user("blind", allow(rights), root=owner))
+        self.assertNotIn("New webhook", blind.get(path).text)
+        self.assert_refused(blind.post(path, "CreateWebhook", name="taken", url=ENDPOINT), says="sns:ListTopics")
+        reader = Visitor(new_user("reader", allow([*rights, "sns:GetTopicAttributes"]), root=owner))
+        self.assert_refused(reader.submit(path, "CreateWebhook", name="taken", url=ENDPOINT), "name", "exists")
+        self.assertEqual(sns.get_topic_attributes(TopicArn=arn)["Attributes"], before)
+        self.assert_shows(reader.submit(path, "CreateWebhook", name="free", url=hook.url), "was created", "whsec_")
+        self.assertEqual(hook.bodies, [])
+
+    def test_rules_whose_targets_are_gone_are_deleted_together(self) -> None:
+        sqs = client("sqs")
+        bucket = unique("orphans")
+        self.s3.create_bucket(Bucket=bucket)
+        path = f"/buckets/{bucket}/settings"
+        urls = [sqs.create_queue(QueueName=f"{bucket}-{name}")["QueueUrl"] for name in ("gone", "lost", "kept")]
+        for number, name in enumerate(("gone", "gone", "lost", "kept")):
+            self.assert_done(self.console.submit(path, "AddEventRule", target=f"queue:{bucket}-{name}", prefix=f"{number}/"))
+        for url in urls[:2]:
+            sqs.delete_queue(QueueUrl=url)
+
+        def queues() -> list[str]:
+            rules = self.s3.get_bucket_notification_configuration(Bucket=bucket)["QueueConfigurations"]
+            return [rule["QueueArn"].rpartition("-")[2] for rule in rules]
+
+        self.assert_refused(self.console.submit(path, "AddEventRule", target=f"queue:{bucket}-kept", prefix="4/"), says="Delete that rule first")
+        page = self.assert_refused(self.console.submit(path, "DeleteEventRule"), says="does not exist")
+        self.assertTrue(page.form("DeleteEventRule").all(name="with_missing"))
+        self.assertEqual(queues(), ["gone", "gone", "lost", "kept"])
+        self.assert_done(self.console.post(path, "DeleteEventRule", page.values("DeleteEventRule"), with_missing="on"))
+        self.assertEqual(queues(), ["kept"])
+
+    def test_the_form_of_a_target_shows_its_limits_and_keeps_the_rules(self) -> None:
+        site = new_tenant(unique("site"))
+        bucket = unique("aaa-first")
+        self.s3.create_bucket(Bucket=bucket)
+        path = "/cluster/replication"
+        key = {"access_key_id": site.key_id, "secret_access_key": site.secret}
+        added = admin("POST", f"/v1/replication/{bucket}", {"url": f"{ENDPOINT}/{bucket}-copy", "prefix": "p/", **key})
+        self.addCleanup(admin, "DELETE", f"/v1/replication/{bucket}")
+        stored = self.s3.get_bucket_replication(Bucket=bucket)["ReplicationConfiguration"]
+
+        def set_rules(status: str, *filters: dict[str, Any]) -> dict[str, list[str]]:
+            """boto3 cannot ask for deletions, so these rules send none. Returns the form."""
+            base = stored["Rules"][0] | {"Status": status, "DeleteMarkerReplication": {"Status": "Disabled"}}
+            rules = [base | {"ID": f"rule{number}", "Priority": number, "Filter": it} for number, it in enumerate(filters)]
+            self.s3.put_bucket_replication(Bucket=bucket, ReplicationConfiguration=stored | {"Rules": rules})
+            return self.console.get(path).values("ChangeReplication")
+
+        for status in ("Disabled", "Enabled"):
+            form = set_rules(status, {"Prefix": "p/a/"})
+            self.assertEqual((form["bucket"], form["prefix"], form["region"]), ([bucket], ["p/"], [added["region"]]))
+            self.assertFalse(form.get("keeps_deleted"))
+        tagged = {"And": {"Prefix": "p/b/", "Tags": [{"Key": "k", "Value": "v"}]}}
+        self.assertNotIn("prefix", set_rules("Enabled", {"Prefix": "p/a/"}, tagged))
+        self.assert_shows(self.console.get(path), "filters by tag", "the tenant can change that")
+        self.assert_refused(self.console.post(path, "ChangeReplication", form, prefix="p"), says="several prefixes")
+        self.assert_done(self.console.submit(path, "ChangeReplication", keeps_deleted="on"))
+        rules = self.s3.get_bucket_replication(Bucket=bucket)["ReplicationConfiguration"]["Rules"]
+        self.assertEqual([rule["Filter"] for rule in rules], [{"Prefix": "p/a/"}, tagged])
+        [target] = [it for it in admin("GET", "/v1/replication") if it["bucket"] == bucket]
+        self.assertEqual(target["limits"], {"keeps_deleted": True, "prefix": "p/"})
+
+    def test_only_an_operator_gets_a_list_of_kms_keys(self) -> None:
+        name = unique("key")
+        admin("POST", f"/v1/kms/keys/{name}", {})
+        path = f"/buckets/{self.bucket}/settings"
+        self.assertTrue(self.console.get(path).form("SetBucketEncryption").all("option", value=name))
+        self.assertNotIn(name, Visitor(new_user(unique("user"), allow("s3:*"))).get(path).html)
+
+    def test_who_has_access_pages_through_long_policies(self) -> None:
+        owner = new_tenant(unique("tenant"))
+        bucket = unique("long")
+        s3 = client("s3", owner)
+        s3.create_bucket(Bucket=bucket)
+        stars = allow("s3:PutObject", f"arn:aws:s3:::{bucket}/{'a*' * 17}")
+        s3.put_bucket_policy(Bucket=bucket, Policy=json.dumps({"Statement": stars | {"Effect": "Deny", "Principal": "*"}}))
+        iam = client("iam", owner)
+        document = json.dumps({"Version": "2012-10-17", "Statement": [allow("s3:*")] * 100})
+        arn = iam.create_policy(PolicyName="long", PolicyDocument=document)["Policy"]["Arn"]
+        names = [f"Group{number:02}" for number in range(12)]
+        for name in names:
+            iam.create_group(GroupName=name)
+            iam.attach_group_policy(GroupName=name, PolicyArn=arn)
+        new_user("starry", stars, root=owner)
+        console = Visitor(owner)
+        first = self.assert_shows(console.get(f"/buckets/{bucket}/permissions"), "too many wildcards to summarise", "may be incomplete")
+        pages = [first, console.get(first.links["Next groups"].partition("#")[0])]
+        self.assertEqual([it.text for page in pages for it in page.dom.all(id="groups")[0].all("strong")], names)
 
     def test_a_reader_is_offered_no_change(self) -> None:
         self.s3.put_bucket_versioning(Bucket=self.bucket, VersioningConfiguration={"Status": "Enabled"})
@@ -127,11 +227,12 @@ class Journeys(ConsoleCase):
         self.send("Create bucket", "Create", name=name, quota="2 GB")
         self.assertEqual(admin("GET", link("/v1/quotas", bucket=name))[0]["size"]["limit"], 2 * 10**9)
         tab.follow(tab.link("Settings"))
-        self.send("New webhook", "Create and test", name=name, url=hook.url)
-        self.assertEqual([body["Event"] for body in hook.bodies], ["s3:TestEvent"])
+        self.send("New webhook", "Create webhook", name=name, url=hook.url)
+        self.assertEqual(hook.bodies, [])
         tab.follow(tab.link("Back to the rules"))
         self.send("New queue", "Create queue", name=name)
         self.send("Add rule for events", "Add rule", target=f"Webhook or NATS: {name}", suffix=".jpg")
+        self.assertEqual([body["Event"] for body in hook.bodies], ["s3:TestEvent"])
         self.send("Add rule for events", "Add rule", target=f"Queue: {name}", suffix=".png")
         rules = self.s3.get_bucket_notification_configuration(Bucket=name)
         self.assertEqual([len(rules[kind]) for kind in ("TopicConfigurations", "QueueConfigurations")], [1, 1])

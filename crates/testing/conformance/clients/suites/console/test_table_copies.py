@@ -130,9 +130,38 @@ class Copies(ConsoleCase):
             self.assert_done(self.owner.submit(IMPORT, "ImportTable", form, prefix=f"in/{name}", name=name))
         failed, completed = self.settled(IMPORTS, "imports")
         self.assertRegex(failed, "in/keyless.csv: .*No table was made.*Failed")
-        self.assertRegex(completed, "1 item, .*Completed")
+        self.assertRegex(completed, "1 row, .*Completed")
         self.assertEqual(self.db.scan(TableName="good")["Items"], [{"id": {"S": "1"}, "city": {"S": "Bern, CH"}}])
         self.assertEqual(self.db.list_tables()["TableNames"], ["good", "orders"])
+
+    def test_an_import_admits_merged_rows_and_guesses_no_keys(self) -> None:
+        self.record_history()
+        for name in ("two", "three"):
+            self.db.put_item(TableName="orders", Item={"id": {"S": name}})
+        self.assert_done(self.owner.submit(EXPORTS, "ExportTable", table="orders", bucket=self.files))
+        self.settled(EXPORTS, "exports")
+        form = self.owner.get(EXPORTS).links["Import this export of orders"]
+        self.assertEqual(self.owner.get(form).values("ImportTable")["partition"], ["id"])
+        self.db.delete_table(TableName="orders")
+        wait_for(lambda: not self.db.list_tables()["TableNames"], "the final backup and the deletion")
+        self.db.create_table(TableName="orders", **SHAPE)
+        self.assertEqual(self.assert_shows(self.owner.get(form), "keys are not filled in").values("ImportTable")["partition"], [""])
+
+        client("s3", self.root).put_object(Bucket=self.files, Key="twice.csv", Body=b"id,n\na,1\na,2\n")
+        self.assert_done(self.owner.submit(form, "ImportTable", name="whole", partition="id"))
+        self.assert_done(self.owner.submit(form, "ImportTable", name="merged", partition="id", prefix="twice", format="commas"))
+        merged, whole = self.settled(IMPORTS, "imports")
+        self.assertEqual(self.db.scan(TableName="merged")["Count"], 1)
+        self.assertRegex(merged, "2 rows.*has only 1 item")
+        self.assertNotIn("has only", whole)
+
+    def test_the_list_of_backups_continues_behind_any_position(self) -> None:
+        arns = [self.back_up(name) for name in ("first", "second", "third")]
+        pages = self.db.get_paginator("list_backups").paginate(PaginationConfig={"PageSize": 1})
+        self.assertEqual([[it["BackupArn"] for it in page["BackupSummaries"]] for page in pages], [[arn] for arn in arns])
+        self.db.delete_backup(BackupArn=arns[1])
+        rest = self.db.list_backups(ExclusiveStartBackupArn=arns[1])["BackupSummaries"]
+        self.assertEqual([it["BackupArn"] for it in rest], arns[2:])
 
     def test_each_page_offers_only_what_is_allowed(self) -> None:
         self.record_history()
