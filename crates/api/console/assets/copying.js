@@ -12,6 +12,7 @@ const TASKS = {
   move: { label: "Move", doing: "Moving", did: "Moved", action: "MoveOneObject" },
   rename: { label: "Rename", doing: "Renaming", did: "Renamed", action: "MoveOneObject" },
   restore: { label: "Restore", doing: "Restoring", did: "Restored", action: "CopyOneObject" },
+  restoreVersion: { label: "Restore", doing: "Restoring", did: "Restored", action: "RestoreVersion" },
 };
 const DRAW_PAUSE_MS = 250;
 
@@ -24,8 +25,18 @@ const ownKey = dialog.dataset.key;
 let task = TASKS.copy;
 /** @type {string[][]} The selection, as fields of a form. */
 let items = [];
+/** @type {Map<string, number>} The sizes of the selected objects, by key. */
+let sizes = new Map();
+/** @type {CopyRun | null} The run that waits for its first plan. It has changed nothing yet. */
+let planning = null;
 /** @type {CopyRun | null} */
 let current = null;
+
+/** @returns {void} */
+function cancelPlanning() {
+  planning?.stop.abort();
+  planning = null;
+}
 
 /** @returns {string} The name of the only selected item, as a text field holds it. */
 function oldName() {
@@ -38,9 +49,14 @@ function oldName() {
  * @returns {void}
  */
 function open(wanted) {
+  // A stopped run still needs its task and its selection.
+  if (current) return progress.showModal();
+  cancelPlanning();
   task = wanted;
   const ticked = [...document.querySelectorAll("input")].filter((box) => box.checked && box.form?.id === "selection");
   items = ownKey ? [["object", ownKey]] : ticked.map((box) => [box.name, box.value]);
+  sizes = new Map(ticked.filter((box) => box.name === "object").map((box) => [decodeURIComponent(box.value), Number(box.dataset.size)]));
+  if (ownKey) sizes.set(decodeURIComponent(ownKey), Number(dialog.dataset.size));
   const hasPlace = task === TASKS.copy || task === TASKS.move;
   byId("destination-title").textContent = `${task.label} ${items.length === 1 ? oldName() : counted(items.length, "item")}`;
   byId("destination-submit").textContent = task.label;
@@ -87,7 +103,7 @@ async function ask(run, taken, isLast) {
  * @returns {void}
  */
 function draw(run, total) {
-  const handled = run.done + run.unchanged + run.skipped + run.failed;
+  const handled = run.done + run.unchanged + run.skipped + run.failed + run.unknown;
   const objects = total ? `${run.done.toLocaleString("en")} of ${counted(total.objects, "object")}` : counted(run.done, "object");
   const failed = run.failed > 0 ? ` ${run.failed.toLocaleString("en")} failed.` : "";
   const text = `${task.did} ${objects} so far (${size(run.bytes)}).${failed} ${run.stop.signal.aborted ? "Stopping…" : "Keep this page open."}`;
@@ -102,8 +118,7 @@ async function measure() {
   const folders = items.filter(([kind]) => kind === "folder");
   const inside = folders.length > 0 ? await act("MeasureFolders", folders).catch(() => null) : { objects: 0, bytes: 0 };
   if (!inside || inside.is_partial) return null;
-  const sized = ownKey ? [dialog] : [...document.querySelectorAll("#listing input:checked")];
-  const bytes = sized.reduce((sum, box) => sum + Number(box.getAttribute("data-size")), inside.bytes);
+  const bytes = [...sizes.values()].reduce((sum, one) => sum + one, inside.bytes);
   return { objects: inside.objects + items.length - folders.length, bytes };
 }
 
@@ -117,8 +132,9 @@ function summary(run, ending) {
   if (run.unchanged > 0) sentences.push(`${counted(run.unchanged, "object")} had not changed since the snapshot.`);
   if (run.skipped > 0) sentences.push(`Skipped ${counted(run.skipped, "object")}.`);
   if (run.failed > 0) sentences.push(`${counted(run.failed, "object")} failed.`);
+  if (run.unknown > 0) sentences.push(`The outcome for ${counted(run.unknown, "object")} is unknown.`);
   if (ending) sentences.push(ending, "The rest is unchanged.");
-  if (run.skipped + run.failed > run.leftOut.length) sentences.push(`The first ${run.leftOut.length.toLocaleString("en")} are listed.`);
+  if (run.skipped + run.failed + run.unknown > run.leftOut.length) sentences.push(`The first ${run.leftOut.length.toLocaleString("en")} are listed.`);
   return sentences.join(" ");
 }
 
@@ -130,6 +146,7 @@ function summary(run, ending) {
 async function carryOut(run, plan) {
   /** @type {{objects: number, bytes: number} | null} */
   let total = null;
+  current = run;
   void measure().then((measured) => (total = measured));
   byId("copying-title").textContent = task.doing;
   always.checked = false;
@@ -145,7 +162,9 @@ async function carryOut(run, plan) {
   }
   if (!ownKey) await (await import("./selection.js")).clearSelection();
   progress.close();
-  report(summary(run, ending), ending !== "" || run.leftOut.length > 0, run.leftOut);
+  const isIncomplete = ending !== "" || run.leftOut.length > 0;
+  if (isIncomplete || run.done + run.unchanged > 0) report(summary(run, ending), isIncomplete, run.leftOut);
+  else report(`Nothing was ${task.did.toLowerCase()}, because the selection has no current objects. Undelete a deleted folder first.`, true);
 }
 
 /** @returns {Promise<void>} */
@@ -158,23 +177,41 @@ async function submit() {
   /** @type {boolean | null} */
   let standing = null;
   /** @type {CopyRun} */
-  const run = new CopyRun({ action: task.action, url: dialog.dataset.url ?? "", targetUrl: bucketUrl(bucket), bucket, fields }, async (taken, isLast) => {
+  const run = new CopyRun({ action: task.action, url: dialog.dataset.url ?? "", targetUrl: bucketUrl(bucket), bucket, fields, sizes }, async (taken, isLast) => {
     const replaces = !run.stop.signal.aborted && (standing ?? (await ask(run, taken, isLast)));
     if (always.checked) standing = replaces;
     return replaces;
   });
-  current = run;
+  planning = run;
   try {
     const plan = await run.plan();
-    // The user has cancelled in the meantime.
-    if (!dialog.open) return;
+    // The user has cancelled in the meantime, and may have opened the dialog again.
+    if (planning !== run || !dialog.open) return;
+    planning = null;
     dialog.close();
     await carryOut(run, plan);
   } catch (error) {
+    if (planning !== run) return;
+    planning = null;
     Object.assign(byId("destination-error"), { hidden: false, textContent: messageOf(error) });
-  } finally {
-    current = null;
   }
+}
+
+/**
+ * Runs the form of a row in the list of versions. A large version takes several requests.
+ * @param {HTMLFormElement} form
+ * @returns {Promise<void>}
+ */
+async function restoreVersion(form) {
+  if (current) return progress.showModal();
+  const bucket = dialog.dataset.bucket ?? "";
+  const key = decodeURIComponent(ownKey ?? "");
+  task = TASKS.restoreVersion;
+  items = [["object", ownKey ?? ""]];
+  sizes = new Map([[key, Number(form.closest("tr")?.dataset.size)]]);
+  const pair = { from: key, to: key, name: key, to_name: key, size: null, refusal: null, version: String(new FormData(form).get("version")) };
+  const run = new CopyRun({ action: task.action, url: form.action, targetUrl: bucketUrl(bucket), bucket, fields: [], sizes }, async () => false);
+  await carryOut(run, { pairs: [pair], item: 1, after: "", is_last: true });
 }
 
 for (const button of document.querySelectorAll("[data-task]")) {
@@ -182,7 +219,14 @@ for (const button of document.querySelectorAll("[data-task]")) {
 }
 dialog.addEventListener("submit", (event) => {
   event.preventDefault();
-  if (!current) void submit();
+  if (!planning) void submit();
+});
+// The event comes late, perhaps after the next opening.
+dialog.addEventListener("close", () => dialog.open || cancelPlanning());
+document.getElementById("versions")?.addEventListener("submit", (event) => {
+  if (!(event.target instanceof HTMLFormElement) || event.submitter?.getAttribute("value") !== "RestoreVersion") return;
+  event.preventDefault();
+  void restoreVersion(event.target);
 });
 byId("copying-stop").addEventListener("click", () => current?.stop.abort());
 progress.addEventListener("close", () => current?.stop.abort());

@@ -14,6 +14,7 @@ export class Refusal extends Error {
   constructor(status, problem) {
     super(problem?.message ?? (status ? `The server or a proxy answered with status ${status}.` : "The connection broke."));
     this.status = status;
+    this.code = problem?.code ?? "";
     this.isPassing = [0, 408, 429, 500, 502, 503, 504].includes(status) || ["BadDigest", "RequestTimeout"].includes(problem?.code ?? "");
   }
 }
@@ -23,10 +24,10 @@ export class Refusal extends Error {
  * @param {string} url
  * @param {Blob | URLSearchParams} body
  * @param {AbortSignal | undefined} signal
- * @param {(sent: number) => void} onProgress
+ * @param {(sent: number) => void} [onProgress]
  * @returns {Promise<any>}
  */
-function sendOnce(url, body, signal, onProgress) {
+export function sendOnce(url, body, signal, onProgress = () => {}) {
   signal?.throwIfAborted();
   const request = new XMLHttpRequest();
   const abort = () => request.abort();
@@ -44,34 +45,46 @@ function sendOnce(url, body, signal, onProgress) {
     request.onloadend = () => {
       clearTimeout(watchdog);
       signal?.removeEventListener("abort", abort);
-      if (request.status === 200 && request.response) resolve(request.response);
-      else reject(signal?.reason ?? new Refusal(request.status, request.response));
+      if (request.status === 200 && request.response) return resolve(request.response);
+      onProgress(0);
+      reject(signal?.reason ?? new Refusal(request.status, request.response));
     };
     request.send(body);
   });
 }
 
 /**
- * Puts a file or posts a form, and repeats that after a passing failure, for half a minute.
- * @param {string} url
- * @param {Blob | URLSearchParams} body
- * @param {AbortSignal} [signal]
- * @param {(sent: number) => void} [onProgress]
+ * Repeats `attempt` after a passing failure, for half a minute. No attempt begins after `signal` has fired.
+ * @param {() => Promise<any>} attempt
+ * @param {AbortSignal | undefined} signal
  * @returns {Promise<any>}
  */
-export async function send(url, body, signal, onProgress = () => {}) {
+export async function retry(attempt, signal) {
   for (let tries = 1; ; tries++) {
+    signal?.throwIfAborted();
     try {
-      return await sendOnce(url, body, signal, onProgress);
+      return await attempt();
     } catch (error) {
-      onProgress(0);
       if (!(error instanceof Refusal && error.isPassing) || tries === TRIES) throw error;
+      signal?.throwIfAborted();
       await new Promise((resolve) => {
         setTimeout(resolve, PAUSE_MS * 2 ** (tries - 1));
         signal?.addEventListener("abort", resolve, { once: true });
       });
     }
   }
+}
+
+/**
+ * Puts a file or posts a form, with retries.
+ * @param {string} url
+ * @param {Blob | URLSearchParams} body
+ * @param {AbortSignal} [signal]
+ * @param {(sent: number) => void} [onProgress]
+ * @returns {Promise<any>}
+ */
+export function send(url, body, signal, onProgress) {
+  return retry(() => sendOnce(url, body, signal, onProgress), signal);
 }
 
 /**

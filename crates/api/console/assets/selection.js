@@ -7,6 +7,8 @@ import { continueScan, isScanning, stopScan } from "./scan.js";
 
 const working = /** @type {HTMLDialogElement} */ (byId("working"));
 let measuring = new AbortController();
+/** Counts the openings of `working`, so that a later change does not revive a stopped one. */
+let openings = 0;
 
 /** @returns {HTMLInputElement[]} */
 function boxes() {
@@ -85,8 +87,10 @@ async function change(action, verb, withVersions) {
   byId("working-title").textContent = `${verb}ing`;
   byId("working-text").textContent = "";
   working.showModal();
+  const opening = ++openings;
+  const isWanted = () => working.open && opening === openings;
   try {
-    for (let after = { key: "", version: "" }; rest.length > 0 && working.open; ) {
+    for (let after = { key: "", version: "" }; rest.length > 0 && isWanted(); ) {
       const place = [["after", encodeURIComponent(after.key)], ["after_version", after.version]];
       const step = await act(action, [...rest, ...place, ["versions", withVersions ? "1" : ""]]);
       rest.splice(0, step.finished);
@@ -94,13 +98,13 @@ async function change(action, verb, withVersions) {
       total.changed += step.changed;
       total.failed += step.failed;
       total.failure ||= step.failure ?? "";
-      byId("working-text").textContent = summary();
+      if (isWanted()) byId("working-text").textContent = summary();
     }
   } catch (error) {
     total.failure = messageOf(error);
   }
   await clearSelection();
-  working.close();
+  if (isWanted()) working.close();
   const kept = total.failed > 0 ? `${counted(total.failed, "object")} stayed unchanged. The first:` : rest.length > 0 ? "The rest is unchanged." : "";
   report(`${summary()} ${kept} ${total.failure}`.trim(), kept !== "");
 }

@@ -3,11 +3,10 @@
 use http::Method;
 use time::Date;
 use time::macros::format_description;
-use types::percent;
 use xml::Element;
 
 use super::{NamedObject, details, snapshots};
-use crate::faces::{FaceCall, s3_path};
+use crate::faces::FaceCall;
 use crate::fields::Fields;
 use crate::pages::buckets::stored::parse;
 use crate::pages::tags::{self, TagChange};
@@ -29,14 +28,6 @@ pub(super) async fn delete_version(visit: &Visit) -> Outcome {
     let left = Box::pin(details::versions(&object, "")).await;
     let is_gone = left.is_ok_and(|page| page.entries.is_empty());
     Ok(Reply::Go(if is_gone { object.folder_link() } else { object.link() }))
-}
-
-pub(super) async fn restore_version(visit: &Visit) -> Outcome {
-    let object = NamedObject { version: "", ..NamedObject::of(visit)? };
-    let version = percent::encode(visit.form.required("version")?, percent::COMPONENT);
-    let source = format!("{}?versionId={version}", s3_path(object.bucket, object.key));
-    object.call(Method::PUT)?.header("x-amz-copy-source", &source).confirm().await?;
-    Ok(Reply::Go(object.link()))
 }
 
 pub(super) async fn set_tag(visit: &Visit) -> Outcome {

@@ -50,7 +50,7 @@ const DETAILS: &[FormAction] = actions! {
     "DeleteObject" "The object was deleted." changes::delete;
     "UndeleteObject" "The object is back." bulk::undelete;
     "DeleteVersion" "The version was deleted." changes::delete_version;
-    "RestoreVersion" "A copy of the old version is now the current one." changes::restore_version;
+    "RestoreVersion" "A copy of the old version is now the current one." copying::transfer::restore_version;
     "SetObjectTag" "The tag was saved." changes::set_tag;
     "DeleteObjectTag" "The tag was deleted." changes::delete_tag;
     "SetRetention" "The retention was saved." changes::set_retention;

@@ -103,6 +103,22 @@ enum RowKind {
     DeletedFolder,
 }
 
+/// An object or folder that becomes a row if it stays among the nearest.
+struct ScanHit {
+    entry: ListedEntry,
+    kind: RowKind,
+}
+
+impl ScanHit {
+    fn object(entry: ListedEntry) -> Self {
+        Self { entry, kind: RowKind::Object }
+    }
+
+    fn folder(key: String, kind: RowKind) -> Self {
+        Self { entry: ListedEntry { key, ..ListedEntry::default() }, kind }
+    }
+}
+
 impl<'a> ListQuery<'a> {
     pub(super) fn new(bucket: &'a str, query: &'a Fields) -> Self {
         let snapshot = query.text("snapshot");
@@ -148,7 +164,8 @@ impl<'a> ListQuery<'a> {
                 break;
             }
         }
-        let mut rows: Vec<_> = nearest.into_values().collect();
+        let mut rows: Vec<_> =
+            nearest.into_iter().map(|(rank, hit)| self.row(hit, &rank)).collect();
         if self.is_descending {
             rows.reverse();
         }
@@ -201,25 +218,24 @@ impl<'a> ListQuery<'a> {
         mut page: ListedPage,
         current_folders: &[String],
         progress: &mut ScanProgress,
-        nearest: &mut BTreeMap<RowRank, ListRow>,
+        nearest: &mut BTreeMap<RowRank, ScanHit>,
     ) -> ScanState {
         let next = page.next.take();
         progress.keys = progress.keys.saturating_add(page.entries.len() + page.folders.len());
-        let found = match self.find {
-            "" => self.contents(page, current_folders),
-            _ => self.matches(page.entries, &progress.after),
-        };
-        for (entry, kind) in found {
-            let rank = self.rank(&entry, kind);
+        let keep = |hit: ScanHit| {
+            let rank = self.rank(&hit.entry, hit.kind);
             if !self.is_past_the_boundary(&rank) {
-                continue;
+                return;
             }
             progress.matches = progress.matches.saturating_add(1);
-            let row = self.row(entry, kind, &rank);
-            nearest.insert(rank, row);
+            nearest.insert(rank, hit);
             if nearest.len() > PAGE_ROWS {
                 _ = if self.is_upward() { nearest.pop_last() } else { nearest.pop_first() };
             }
+        };
+        match self.find {
+            "" => self.contents(page, current_folders).into_iter().for_each(keep),
+            _ => self.search(page.entries, &progress.after, keep),
         }
         let Some(next) = next else { return ScanState::Complete };
         progress.after = next.key;
@@ -235,25 +251,26 @@ impl<'a> ListQuery<'a> {
         names::split(self.prefix).0
     }
 
-    fn contents(&self, page: ListedPage, current: &[String]) -> Vec<(ListedEntry, RowKind)> {
+    fn contents(&self, page: ListedPage, current: &[String]) -> Vec<ScanHit> {
         let folders = page.folders.into_iter().map(|key| {
             let is_current = current.binary_search(&key).is_ok();
             let kind = if is_current { RowKind::Folder } else { RowKind::DeletedFolder };
-            (ListedEntry { key, ..ListedEntry::default() }, kind)
+            ScanHit::folder(key, kind)
         });
         // The empty object that stands for this folder is no row of it.
         let is_row = |it: &ListedEntry| it.key != self.folder() || it.size.is_some_and(|n| n > 0);
         let objects = page.entries.into_iter().filter(is_row);
-        folders.chain(objects.map(|entry| (entry, RowKind::Object))).collect()
+        folders.chain(objects.map(ScanHit::object)).collect()
     }
 
-    /// The objects and folders whose names contain the text. A text with a slash is sought in the paths of objects.
-    fn matches(&self, entries: Vec<ListedEntry>, after: &str) -> Vec<(ListedEntry, RowKind)> {
+    /// Reports the objects and folders whose names contain the text. A text with a slash is sought in the paths of objects.
+    ///
+    /// One key can lie in 500 folders that match, so the hits of a listing must not be collected.
+    fn search(&self, entries: Vec<ListedEntry>, after: &str, mut report: impl FnMut(ScanHit)) {
         let wanted = names::folded(self.find);
         let has_text = |text: &str| names::folded(text).contains(&wanted);
         let start = self.folder().len();
         let mut previous = after.to_owned();
-        let mut found = Vec::new();
         for entry in entries {
             for (slash, _) in entry.key.match_indices('/').filter(|(slash, _)| *slash >= start) {
                 let folder = &entry.key[..=slash];
@@ -261,18 +278,16 @@ impl<'a> ListQuery<'a> {
                 if !previous.starts_with(folder)
                     && has_text(names::split_name(folder).1.trim_end_matches('/'))
                 {
-                    let key = folder.to_owned();
-                    found.push((ListedEntry { key, ..ListedEntry::default() }, RowKind::Folder));
+                    report(ScanHit::folder(folder.to_owned(), RowKind::Folder));
                 }
             }
             previous.clone_from(&entry.key);
             let name = names::split(&entry.key).1;
             let path = entry.key.get(start..).unwrap_or(name);
             if !name.is_empty() && has_text(if wanted.contains('/') { path } else { name }) {
-                found.push((entry, RowKind::Object));
+                report(ScanHit::object(entry));
             }
         }
-        found
     }
 
     fn rank(&self, entry: &ListedEntry, kind: RowKind) -> RowRank {
@@ -291,7 +306,7 @@ impl<'a> ListQuery<'a> {
         self.boundary.as_ref().is_none_or(is_past)
     }
 
-    fn row(&self, entry: ListedEntry, kind: RowKind, rank: &RowRank) -> ListRow {
+    fn row(&self, ScanHit { entry, kind }: ScanHit, rank: &RowRank) -> ListRow {
         let is_folder = kind != RowKind::Object;
         let path = entry.key.strip_prefix(self.folder()).unwrap_or(&entry.key);
         let (place, name) = names::split_name(path);
@@ -348,6 +363,14 @@ mod tests {
         assert_eq!(scan("prefix=a/&find=äcme", &keys).0, ["a/x/ÄCME"]);
         assert_eq!(scan("prefix=a/&find=Y/ac", &keys).0, ["a/x/y/acme"]);
         assert_eq!(scan("prefix=a/Acme/&find=acme", &keys[..3]).2, 0);
+    }
+
+    #[test]
+    fn a_key_in_hundreds_of_matching_folders_leaves_one_page() {
+        let key = format!("0/{}x", "a/".repeat(500));
+        let (found, _, matches) = scan("find=a&order=desc", &[&key]);
+        assert_eq!((found.len(), matches), (PAGE_ROWS, 500));
+        assert_eq!(found.last().map(String::as_str), key.strip_suffix('x'));
     }
 
     #[test]

@@ -106,6 +106,66 @@ class Copies(ConsoleCase):
         expect(self.outcome).to_have_text("Renamed 4 objects. You stopped it. The rest is unchanged.")
         self.assertEqual((len(self.keys(Prefix="b/")), sorted(int(key[2:]) for key in self.keys())), (4, list(range(20))))
 
+    def test_a_cancelled_move_stays_cancelled(self) -> None:
+        self.put("a")
+        held: list[Route] = []
+        self.tab.go(self.path)
+        self.page.route(f"**{self.path}", lambda route: held.append(route) if "name=moved" in (route.request.post_data or "") else route.fallback())
+        self.begin("Move", "a")
+        self.page.locator("#destination-name").fill("moved")
+        self.tab.button("Move").click()
+        wait_for(lambda: self.page.title() and held, "the request for the plan")
+        self.tab.button("Cancel").click()
+        self.begin("Copy")
+        held[0].continue_()
+        self.page.locator("#destination-name").fill("copied")
+        self.tab.button("Copy").click()
+        expect(self.outcome).to_have_text("Copied 1 object.")
+        self.assertEqual(self.keys(), ["a", "copied"])
+
+    def test_a_lost_answer_leaves_the_outcome_unknown(self) -> None:
+        def lose_answer(route: Route) -> None:
+            fields = route.request.post_data or ""
+            if "OneObject" not in fields or fields in sent:
+                return route.fallback()
+            sent.add(fields)
+            route.fetch()
+            # The browser logs each 5xx and each broken connection as an error, but no 4xx.
+            return route.fulfill(status=408)
+
+        sent: set[str] = set()
+        self.put("a", b"body")
+        self.tab.go(self.path)
+        self.page.route(f"**{self.path}", lose_answer)
+        for task, name in (("Copy", "copied"), ("Rename", "renamed")):
+            self.begin(task, "a")
+            self.page.locator("#destination-name").fill(name)
+            self.tab.button(task).click()
+            expect(self.page.locator("#outcome-list")).to_have_text(f"a: An answer was lost, so this may have succeeded. Check {self.bucket}/{name}.")
+            expect(self.outcome).to_contain_text("The outcome for 1 object is unknown.")
+        self.assertEqual(self.contents(self.bucket), {"copied": b"body", "renamed": b"body"})
+
+    def test_a_large_version_goes_in_parts_after_one_timeout(self) -> None:
+        keep_versions(self.bucket)
+        self.put("a", b"old")
+        self.s3.delete_object(Bucket=self.bucket, Key="a")
+        self.tab.go(link(f"{self.path}/object", key="a"))
+        self.page.locator("#versions tbody tr").last.evaluate("row => row.dataset.size = 2 ** 30")
+        self.page.route("**/object?key=a", lambda route: route.fulfill(status=408), times=1)
+        self.tab.follow(self.page.get_by_role("button", name="Restore version"))
+        self.assertEqual((self.read("a"), self.get("a")["ETag"][-3:]), (b"old", '-1"'))
+
+    def test_a_deleted_folder_is_not_reported_as_renamed(self) -> None:
+        keep_versions(self.bucket)
+        self.put("d/a")
+        self.s3.delete_object(Bucket=self.bucket, Key="d/a")
+        self.tab.go(link(self.path, deleted="1"))
+        self.begin("Rename", "d/")
+        expect(self.page.locator("#destination")).to_contain_text("ACL, retention and legal hold are not carried over")
+        self.page.locator("#destination-name").fill("e")
+        self.tab.button("Rename").click()
+        expect(self.page.locator("#outcome.warn")).to_contain_text("Nothing was renamed")
+
     def test_files_are_restored_from_a_snapshot(self) -> None:
         keep_versions(self.bucket)
         for key in ("d/changed.txt", "d/gone.txt", "d/same.txt"):

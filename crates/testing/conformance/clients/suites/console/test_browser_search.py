@@ -106,8 +106,12 @@ class Search(ConsoleCase):
         self.assertEqual(self.turn("Name"), ["in/zz/", *sorted(self.sizes)[:-100:-1]])
         touched = f"in/file-{KEYS // 2:07}"
         self.put(touched, bytes(self.sizes[touched]))
-        self.assertEqual(self.turn("Modified")[2], touched)
-        self.assertNotIn(touched, self.turn("Modified"))
+        pages = self.s3.get_paginator("list_objects_v2").paginate(Bucket=self.bucket, Prefix="in/", Delimiter="/")
+        rising = [key for _, key in sorted((it["LastModified"], it["Key"]) for page in pages for it in page["Contents"])]
+        self.assertEqual(rising[-1], touched)
+        self.assertEqual(self.turn("Modified"), ["in/zz/", "in/0/", *rising[:-99:-1]])
+        self.assertEqual(self.turn("Next"), rising[-99:-199:-1])
+        self.assertEqual(self.turn("Modified"), ["in/0/", "in/zz/", *rising[:98]])
 
 
 if __name__ == "__main__":

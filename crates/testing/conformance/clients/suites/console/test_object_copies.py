@@ -64,6 +64,26 @@ class Moves(CopyCase):
         self.assertEqual((self.keys(), self.s3.get_object(Bucket=other, Key="b")["Body"].read()), ([], b"body"))
         self.assert_has_properties("b", other)
 
+    def test_the_key_of_the_target_bucket_is_not_bypassed(self) -> None:
+        for key in ("whole", "parts"):
+            self.put(key, b"body")
+        default = {"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "aws:kms", "KMSMasterKeyID": "one"}}
+        self.s3.put_bucket_encryption(Bucket=self.bucket, ServerSideEncryptionConfiguration={"Rules": [default]})
+        self.move("whole", "a")
+        self.move("parts", "b", **self.send_parts("MoveOneObject", "parts", "b", self.move("parts", "b", in_parts="1").json()))
+        self.assertEqual({key: self.get(key).get("SSEKMSKeyId", "")[-3:] for key in self.keys()}, {"a": "one", "b": "one"})
+
+    def test_folder_markers_merge_only_if_nothing_is_lost(self) -> None:
+        etag = self.put("to/", b"")["ETag"]
+        self.put("plain/", b"")
+        self.put("mode/", b"", Metadata={"mode": "493"})
+        self.put("tagged/", b"", Tagging=TAGGING)
+        blind = self.user("s3:GetObject", "s3:PutObject", "s3:DeleteObject")
+        steps = [self.move("plain/", "to/"), self.move("mode/", "to/"), self.move("tagged/", "to/"), self.move("tagged/", "to/", blind)]
+        self.assertEqual([it.json()["state"] for it in steps], ["Done", "Exists", "Exists", "Exists"])
+        self.move("mode/", "to/", replace=etag)
+        self.assertEqual((self.keys(), self.get("to/")["Metadata"]), (["tagged/", "to/"], {"mode": "493"}))
+
     def test_every_key_can_be_moved(self) -> None:
         self.fill([f"in/{key}" for key in [*ODD_KEYS, "x?versionId=null"]])
         for pair in self.act("PlanCopies", folder="in/", name="out").json()["pairs"]:
@@ -156,6 +176,16 @@ class Parts(CopyCase):
         self.assertEqual(self.keys(), ["a"])
 
 
+class Versions(CopyCase):
+    def test_a_restored_version_keeps_its_properties(self) -> None:
+        keep_versions(self.bucket)
+        version = self.put("a", b"old", Tagging=TAGGING, **PROPERTIES)["VersionId"]
+        self.put("a", b"new")
+        self.assert_done(self.console.post(self.page_of("a"), "RestoreVersion", version=version))
+        self.assertEqual(self.read("a"), b"old")
+        self.assert_has_properties("a")
+
+
 class Snapshots(CopyCase):
     def open_snapshot(self) -> None:
         self.assert_done(self.console.submit(f"{self.path}/settings", "TakeSnapshot"))
@@ -181,6 +211,22 @@ class Snapshots(CopyCase):
                 self.transfer("CopyOneObject", key, key, **self.send_parts("CopyOneObject", key, key, step))
             self.same(self.read(key), body, key)
             self.assert_has_properties(key)
+
+    def test_a_restore_does_not_drop_hidden_tags(self) -> None:
+        keep_versions(self.bucket)
+        self.put("a", b"old", Tagging=TAGGING)
+        self.put("untagged", b"old")
+        self.open_snapshot()
+        destroy_versions(self.bucket, "")
+        actions = ("s3:GetObject", "s3:GetObjectVersion", "s3:GetObjectTagging", "s3:PutObject", "s3:PutObjectTagging")
+        blind = self.user(*actions)
+        for in_parts in ("", "1"):
+            self.assertIn("may not read its tags", self.transfer("CopyOneObject", "a", "a", blind, in_parts=in_parts).json()["message"])
+        self.assertEqual(self.keys(), [])
+        reader = self.user(*actions, "s3:GetObjectVersionTagging")
+        for key, tags in (("a", TAGS), ("untagged", [])):
+            self.transfer("CopyOneObject", key, key, reader)
+            self.assertEqual(self.s3.get_object_tagging(Bucket=self.bucket, Key=key)["TagSet"], tags)
 
     def test_a_snapshots_page_changes_no_current_object(self) -> None:
         keep_versions(self.bucket)

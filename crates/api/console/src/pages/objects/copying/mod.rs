@@ -1,9 +1,10 @@
-//! Copies, moves and renames objects, and restores them from a snapshot.
+//! Copies, moves and renames objects, and restores them from a snapshot or from an older version.
 //!
 //! The script asks [`plan`] for the next pairs of source and target, and sends each pair to [`transfer`]. The server keeps no state
 //! between the requests. Three rules keep data safe, whatever the script sends and wherever it stops:
 //!
-//! * Each write has a condition: that the target is absent, or still is the object that the user agreed to replace.
+//! * Each write has a condition: that the target is absent, or still is the object that the user agreed to replace. Only the
+//!   restore of a version has none, because its purpose is to supersede whatever is current.
 //! * A move deletes its source only in the request that saw the copy's ETag, and only if the source is unchanged.
 //! * No target is its own source, and the plan gives no target that lies in the selection.
 

@@ -5,10 +5,12 @@ use http::{HeaderMap, Method, StatusCode};
 use crate::pages::buckets::stored::fingerprint;
 use crate::pages::objects::{NamedObject, header_text};
 use crate::problem::{Problem, UnlessDenied as _};
+use crate::visit::Visit;
 
+const ENCRYPTION: &str = "x-amz-server-side-encryption";
 /// CopyObject takes these from its request, and never from its source.
 const STORAGE: [&str; 5] = [
-    "x-amz-server-side-encryption",
+    ENCRYPTION,
     "x-amz-server-side-encryption-aws-kms-key-id",
     "x-amz-server-side-encryption-bucket-key-enabled",
     "x-amz-storage-class",
@@ -35,7 +37,11 @@ pub(super) struct Original {
 impl Original {
     pub(super) async fn read(object: &NamedObject<'_>) -> Result<Self, Problem> {
         let reply = Box::pin(object.head_with_tags()?.send()).await.map_err(explain)?;
-        let headers = reply.into_parts().0.headers;
+        let mut headers = reply.into_parts().0.headers;
+        // Nearly every object reports this, and a copy that named it would bypass the KMS key of the target's bucket.
+        if header_text(&headers, ENCRYPTION) == Some("AES256") {
+            headers.remove(ENCRYPTION);
+        }
         let lacking = || Problem::internal("HeadObject gave no size, ETag or date");
         let text = |name: &str| header_text(&headers, name).map(str::to_owned).ok_or_else(lacking);
         Ok(Self {
@@ -60,6 +66,24 @@ impl Original {
         fingerprint(&format!("{etag} {modified} {} {properties:?}", self.version()))
     }
 
+    /// Whether no tag of `object`, which this describes, is missing here. HeadObject hides tags from a caller who may not read them.
+    pub(super) async fn shows_all_tags(
+        &self,
+        visit: &Visit,
+        object: &NamedObject<'_>,
+    ) -> Result<bool, Problem> {
+        if self.headers.contains_key("x-amz-tagging") {
+            return Ok(true);
+        }
+        if !object.snapshot.is_empty() {
+            // GetObjectTagging cannot read a snapshot, so only the policies can tell.
+            let arn = format!("arn:aws:s3:::{}/{}", object.bucket, object.key);
+            return Box::pin(visit.may("s3:GetObjectVersionTagging", &arn)).await;
+        }
+        let reply = Box::pin(object.call(Method::GET)?.flag("tagging").bytes()).await;
+        Ok(reply.unless_denied()?.is_some())
+    }
+
     /// The headers for CopyObject.
     pub(super) fn storage_headers(&self) -> HeaderMap {
         self.headers_where(|name| STORAGE.contains(&name))
@@ -76,13 +100,6 @@ impl Original {
         let kept = self.headers.iter().filter(|(name, _)| is_kept(name.as_str()));
         kept.map(|(name, value)| (name.clone(), value.clone())).collect()
     }
-}
-
-/// HeadObject hides the tags from a caller who may not read them, and a copy in parts would then drop them in silence.
-pub(super) async fn require_readable_tags(object: &NamedObject<'_>) -> Result<(), Problem> {
-    let reply = Box::pin(object.call(Method::GET)?.flag("tagging").bytes()).await;
-    let message = "You may not read its tags, so a copy could lose them.";
-    reply.unless_denied()?.map(drop).ok_or_else(|| Problem::denied(message))
 }
 
 /// The reply to HEAD has no message.

@@ -9,7 +9,7 @@ use types::limits::{PART_NUMBER_MAX, PUT_MAX_BYTES};
 use types::{ErrorKind, percent};
 
 use super::BucketPair;
-use super::original::{Original, require_readable_tags};
+use super::original::Original;
 use crate::faces::{FaceCall, s3_path};
 use crate::pages::objects::{NamedObject, header_text, names, snapshots, upload};
 use crate::problem::Problem;
@@ -69,6 +69,25 @@ pub(in crate::pages::objects) async fn relocate(visit: &Visit) -> Outcome {
     Box::pin(run(visit, SourceFate::Deleted)).await
 }
 
+/// Copies the form's `version` over the current object. Without a script, the form works only if one request is enough.
+pub(in crate::pages::objects) async fn restore_version(visit: &Visit) -> Outcome {
+    snapshots::refuse(visit)?;
+    let target = NamedObject { version: "", ..NamedObject::of(visit)? };
+    let source =
+        NamedObject { version: visit.form.required("version")?, ..NamedObject::of(visit)? };
+    let original = Original::read(&source).await?;
+    if original.size > PUT_MAX_BYTES && !visit.wants_json() {
+        let message = "Restoring a version over 5 GiB needs JavaScript. Nothing was changed.";
+        return Err(Problem::invalid(message));
+    }
+    let transfer = ObjectTransfer { visit, source, target, original };
+    let step = Box::pin(transfer.step()).await?;
+    if visit.wants_json() || !matches!(step, TransferStep::Done { .. }) {
+        return Reply::json(&step);
+    }
+    Ok(Reply::Go(transfer.target.link()))
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum SourceFate {
     Kept,
@@ -88,11 +107,7 @@ async fn run(visit: &Visit, fate: SourceFate) -> Outcome {
     let target = NamedObject::current(visit, buckets.to, &to)?;
     let original = Original::read(&source).await?;
     let transfer = ObjectTransfer { visit, source, target, original };
-    let step = match visit.form.optional("upload") {
-        None => Box::pin(transfer.begin()).await,
-        Some(upload) => Box::pin(transfer.proceed(upload)).await,
-    };
-    let step = step.map_err(explain)?;
+    let step = Box::pin(transfer.step()).await?;
     if fate == SourceFate::Deleted && matches!(step, TransferStep::Done { .. }) {
         Box::pin(transfer.delete_source()).await?;
     }
@@ -100,8 +115,22 @@ async fn run(visit: &Visit, fate: SourceFate) -> Outcome {
 }
 
 impl ObjectTransfer<'_> {
+    async fn step(&self) -> Result<TransferStep, Problem> {
+        let step = match self.visit.form.optional("upload") {
+            None => Box::pin(self.begin()).await,
+            Some(upload) => Box::pin(self.proceed(upload)).await,
+        };
+        step.map_err(explain)
+    }
+
+    fn restores_version(&self) -> bool {
+        !self.source.version.is_empty()
+    }
+
     async fn begin(&self) -> Result<TransferStep, Problem> {
-        if let Some(step) = Box::pin(self.check_target()).await? {
+        if !self.restores_version()
+            && let Some(step) = Box::pin(self.check_target()).await?
+        {
             return Ok(step);
         }
         let size = self.original.size;
@@ -115,6 +144,7 @@ impl ObjectTransfer<'_> {
             let copy = self.copying(put, &copy_source).headers(self.original.storage_headers());
             Box::pin(confirmed_etag(copy)).await?;
         } else {
+            self.require_all_tags().await?;
             let length = usize::try_from(size).map_err(Problem::internal)?;
             let _memory = self.visit.archive_memory.reserve(length).await?;
             let bytes = Box::pin(self.reading()?.bytes()).await?;
@@ -136,8 +166,13 @@ impl ObjectTransfer<'_> {
         if is_restore && found.fingerprint() == self.original.fingerprint() {
             return Ok(Some(TransferStep::Unchanged));
         }
-        // Two empty objects that stand for folders merge without a question.
-        if self.target.key.ends_with('/') && found.size == 0 && self.original.size == 0 {
+        // Two empty objects that stand for folders merge without a question, unless that would lose a property.
+        let are_markers =
+            self.target.key.ends_with('/') && found.size == 0 && self.original.size == 0;
+        if are_markers
+            && found.all_headers() == self.original.all_headers()
+            && self.original.shows_all_tags(self.visit, &self.source).await?
+        {
             return Ok(Some(TransferStep::Done { size: 0 }));
         }
         let is_agreed = self.visit.form.text("replace") == found.etag;
@@ -147,30 +182,30 @@ impl ObjectTransfer<'_> {
     /// The value of `x-amz-copy-source`. `None` for a version that only a snapshot still has, which S3 can read but not copy.
     async fn copy_source(&self) -> Result<Option<String>, Problem> {
         let NamedObject { bucket, key, snapshot, .. } = self.source;
-        let path = s3_path(bucket, key);
         if snapshot.is_empty() {
-            return Ok(Some(path));
+            return Ok(Some(source_path(&self.source)));
         }
         let version = self.original.version();
         let named = NamedObject { version, ..NamedObject::current(self.visit, bucket, key)? };
         match Original::read(&named).await {
             Ok(found) if found.fingerprint() == self.original.fingerprint() => {
-                let version = percent::encode(version, percent::COMPONENT);
-                Ok(Some(if named.version.is_empty() {
-                    path
-                } else {
-                    format!("{path}?versionId={version}")
-                }))
+                Ok(Some(source_path(&named)))
             }
             Err(problem) if problem.status.is_server_error() => Err(problem),
             _ => Ok(None),
         }
     }
 
-    async fn begin_upload(&self) -> Result<TransferStep, Problem> {
-        if self.source.snapshot.is_empty() {
-            require_readable_tags(&self.source).await?;
+    /// CopyObject refuses to drop tags. Any other write would drop hidden ones in silence.
+    async fn require_all_tags(&self) -> Result<(), Problem> {
+        if self.original.shows_all_tags(self.visit, &self.source).await? {
+            return Ok(());
         }
+        Err(Problem::denied("You may not read its tags, so a copy could lose them."))
+    }
+
+    async fn begin_upload(&self) -> Result<TransferStep, Problem> {
+        self.require_all_tags().await?;
         let call = self.target.call(Method::POST)?.headers(self.original.all_headers());
         let size = self.original.size;
         Ok(TransferStep::Begun {
@@ -247,6 +282,7 @@ impl ObjectTransfer<'_> {
 
     fn guarded<'a>(&self, write: FaceCall<'a>) -> FaceCall<'a> {
         match self.visit.form.optional("replace") {
+            _ if self.restores_version() => write,
             Some(etag) => write.header("if-match", etag),
             None => write.header("if-none-match", "*"),
         }
@@ -259,6 +295,14 @@ impl ObjectTransfer<'_> {
 
     fn reading(&self) -> Result<FaceCall<'_>, Problem> {
         Ok(self.source.call(Method::GET)?.header("if-match", &self.original.etag))
+    }
+}
+
+fn source_path(object: &NamedObject<'_>) -> String {
+    let path = s3_path(object.bucket, object.key);
+    match object.version {
+        "" => path,
+        version => format!("{path}?versionId={}", percent::encode(version, percent::COMPONENT)),
     }
 }
 
