@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use xml::Element;
 
 use super::stored::{BucketStore, SettingKind, unless_unset};
+use crate::problem::Problem;
 use crate::reply::{Outcome, Reply};
 use crate::visit::Visit;
 
@@ -20,6 +21,15 @@ pub(super) fn view(root: &Element) -> Value {
         "key": root.at(&format!("Rule/{DEFAULT}/KMSMasterKeyID")),
         "blocks_customer_keys": root.at("Rule/BlockedEncryptionTypes/EncryptionType") == "SSE-C",
     })
+}
+
+/// Whether a write that names no encryption gets a KMS key.
+pub(in crate::pages) async fn defaults_to_kms(
+    visit: &Visit,
+    bucket: &str,
+) -> Result<bool, Problem> {
+    let root = BucketStore { client: visit.client()?, bucket }.read(ENCRYPTION).await?;
+    Ok(root.at(&format!("Rule/{DEFAULT}/SSEAlgorithm")).starts_with("aws:kms"))
 }
 
 /// The enabled keys of the bucket's tenant. `None` unless the visitor is an operator of that tenant: no face lists keys.

@@ -3,7 +3,7 @@
 mod access;
 mod access_log;
 mod cors;
-mod encryption;
+pub(super) mod encryption;
 mod event_rules;
 mod event_targets;
 mod feeds;

@@ -4,6 +4,7 @@
 """
 
 import hashlib
+import json
 import os
 import re
 from typing import Any
@@ -65,13 +66,34 @@ class Moves(CopyCase):
         self.assert_has_properties("b", other)
 
     def test_the_key_of_the_target_bucket_is_not_bypassed(self) -> None:
-        for key in ("whole", "parts"):
+        for key in ("whole", "parts", "blind"):
             self.put(key, b"body")
         default = {"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "aws:kms", "KMSMasterKeyID": "one"}}
         self.s3.put_bucket_encryption(Bucket=self.bucket, ServerSideEncryptionConfiguration={"Rules": [default]})
         self.move("whole", "a")
         self.move("parts", "b", **self.send_parts("MoveOneObject", "parts", "b", self.move("parts", "b", in_parts="1").json()))
-        self.assertEqual({key: self.get(key).get("SSEKMSKeyId", "")[-3:] for key in self.keys()}, {"a": "one", "b": "one"})
+        self.move("blind", "c", self.user("s3:*"))
+        self.assertEqual({key: self.get(key).get("SSEKMSKeyId", "")[-3:] for key in self.keys()}, dict.fromkeys("abc", "one"))
+
+    def test_a_move_stays_encrypted_while_the_default_is_off(self) -> None:
+        for key in ("whole", "parts", "blind"):
+            self.put(key, b"body")
+        admin("POST", "/v1/encryption/disable", {})
+        self.addCleanup(admin, "POST", "/v1/encryption/enable", {})
+        self.put("plain", b"body")
+        self.move("whole", "a")
+        self.move("parts", "b", **self.send_parts("MoveOneObject", "parts", "b", self.move("parts", "b", in_parts="1").json()))
+        self.move("blind", "c", self.user("s3:*"))
+        self.move("plain", "d")
+        self.assertEqual({key: self.get(key).get("ServerSideEncryption") for key in self.keys()}, dict.fromkeys("abc", "AES256") | {"d": None})
+
+    def test_a_policy_that_demands_the_header_admits_a_move(self) -> None:
+        self.put("a", b"body")
+        condition = {"StringNotEquals": {"s3:x-amz-server-side-encryption": "AES256"}}
+        demand = allow("s3:PutObject", f"arn:aws:s3:::{self.bucket}/*") | {"Effect": "Deny", "Principal": "*", "Condition": condition}
+        self.s3.put_bucket_policy(Bucket=self.bucket, Policy=json.dumps({"Version": "2012-10-17", "Statement": [demand]}))
+        self.move("a", "b")
+        self.assertEqual(self.keys(), ["b"])
 
     def test_folder_markers_merge_only_if_nothing_is_lost(self) -> None:
         etag = self.put("to/", b"")["ETag"]

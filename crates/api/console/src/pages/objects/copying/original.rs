@@ -1,13 +1,15 @@
 //! The source of a copy as HeadObject describes it, and the headers that give its properties to the copy.
 
-use http::{HeaderMap, Method, StatusCode};
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
 
+use crate::pages::buckets::encryption::defaults_to_kms;
 use crate::pages::buckets::stored::fingerprint;
 use crate::pages::objects::{NamedObject, header_text};
 use crate::problem::{Problem, UnlessDenied as _};
 use crate::visit::Visit;
 
 const ENCRYPTION: &str = "x-amz-server-side-encryption";
+const SSE_S3: &str = "AES256";
 /// CopyObject takes these from its request, and never from its source.
 const STORAGE: [&str; 5] = [
     ENCRYPTION,
@@ -29,6 +31,7 @@ const CONTENT: [&str; 7] = [
 
 pub(super) struct Original {
     headers: HeaderMap,
+    has_sse_s3: bool,
     pub(super) size: u64,
     pub(super) etag: String,
     pub(super) modified: String,
@@ -38,8 +41,9 @@ impl Original {
     pub(super) async fn read(object: &NamedObject<'_>) -> Result<Self, Problem> {
         let reply = Box::pin(object.head_with_tags()?.send()).await.map_err(explain)?;
         let mut headers = reply.into_parts().0.headers;
-        // Nearly every object reports this, and a copy that named it would bypass the KMS key of the target's bucket.
-        if header_text(&headers, ENCRYPTION) == Some("AES256") {
+        // Whether a copy names this depends on its target: see `encryption_for`.
+        let has_sse_s3 = header_text(&headers, ENCRYPTION) == Some(SSE_S3);
+        if has_sse_s3 {
             headers.remove(ENCRYPTION);
         }
         let lacking = || Problem::internal("HeadObject gave no size, ETag or date");
@@ -49,6 +53,7 @@ impl Original {
             etag: text("etag")?,
             modified: text("last-modified")?,
             headers,
+            has_sse_s3,
         })
     }
 
@@ -82,6 +87,31 @@ impl Original {
         }
         let reply = Box::pin(object.call(Method::GET)?.flag("tagging").bytes()).await;
         Ok(reply.unless_denied()?.is_some())
+    }
+
+    /// The header that keeps a copy of an SSE-S3 object encrypted in `bucket`. It would bypass a default KMS key, so such a
+    /// bucket gets none.
+    pub(super) async fn encryption_for(
+        &self,
+        visit: &Visit,
+        bucket: &str,
+    ) -> Result<HeaderMap, Problem> {
+        let mut headers = HeaderMap::new();
+        if !self.has_sse_s3 {
+            return Ok(headers);
+        }
+        let is_named = match Box::pin(defaults_to_kms(visit, bucket)).await.unless_denied()? {
+            Some(has_key) => !has_key,
+            // While the cluster encrypts by default, every bucket does.
+            None => {
+                let is_off = visit.config.control.engine.is_encryption_off().await;
+                is_off.map_err(|failure| Problem::of_kind(failure.kind(), failure))?
+            }
+        };
+        if is_named {
+            headers.insert(ENCRYPTION, HeaderValue::from_static(SSE_S3));
+        }
+        Ok(headers)
     }
 
     /// The headers for CopyObject.

@@ -139,7 +139,8 @@ impl ObjectTransfer<'_> {
         if size > whole_max || (size > 0 && self.visit.form.is_checked("in_parts")) {
             return Box::pin(self.begin_upload()).await;
         }
-        let put = self.guarded(self.target.call(Method::PUT)?);
+        let encryption = self.original.encryption_for(self.visit, self.target.bucket).await?;
+        let put = self.guarded(self.target.call(Method::PUT)?).headers(encryption);
         if let Some(copy_source) = copy_source {
             let copy = self.copying(put, &copy_source).headers(self.original.storage_headers());
             Box::pin(confirmed_etag(copy)).await?;
@@ -206,7 +207,9 @@ impl ObjectTransfer<'_> {
 
     async fn begin_upload(&self) -> Result<TransferStep, Problem> {
         self.require_all_tags().await?;
-        let call = self.target.call(Method::POST)?.headers(self.original.all_headers());
+        let encryption = self.original.encryption_for(self.visit, self.target.bucket).await?;
+        let call = self.target.call(Method::POST)?.headers(encryption);
+        let call = call.headers(self.original.all_headers());
         let size = self.original.size;
         Ok(TransferStep::Begun {
             upload: upload::create(call).await?,
