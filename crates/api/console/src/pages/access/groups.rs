@@ -3,6 +3,7 @@
 use iam::{EntityKind, EntitySpec, NewEntity};
 use serde_json::json;
 
+use super::bonds::HolderBonds;
 use super::holders::{self, HeldPolicies};
 use super::listing::{self, Paging};
 use crate::problem::{Problem, UnlessDenied as _};
@@ -93,18 +94,20 @@ pub(super) async fn leave(visit: &Visit, kind: EntityKind) -> Outcome {
 
 pub(super) async fn delete(visit: &Visit) -> Outcome {
     let ((iam, actor), group) = (visit.iam()?, holders::named(visit, EntityKind::Group)?);
-    let (_, members) = iam.members(&actor, group.name).await.unless_denied()?.unzip();
-    let (members, own) = (members.unwrap_or_default(), visit.login()?.who.user.as_ref());
-    if members.iter().any(|member| Some(&member.name) == own) {
+    // Only a group with dependents needs the list, so a denial waits until then.
+    let members = iam.members(&actor, group.name).await.map(|(_, members)| members);
+    let own = visit.login()?.who.user.as_ref();
+    if members.iter().flatten().any(|member| Some(&member.name) == own) {
         // The later steps may need the rights that the first ones take away.
         return Err(Problem::invalid("You are a member of this group. Leave it first."));
     }
     // The members go first, so that none keeps the group's allows without its denies.
     let clear = async {
-        for member in members {
+        let bonds = HolderBonds::read(visit, group).await?;
+        for member in members? {
             iam.remove_member(&actor, group.name, &member.name).await?;
         }
-        Ok(HeldPolicies::read(visit, group).await?.remove(iam, &actor, group).await?)
+        bonds.remove(visit).await
     };
     holders::delete_after(visit, group, Box::pin(clear)).await?;
     Ok(Reply::Go(Link::to(["access", "groups"])))

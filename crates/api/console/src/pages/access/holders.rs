@@ -1,6 +1,6 @@
 //! The policies of a user or a group. The query's `name` is the holder.
 
-use iam::{Actor, EntityKind, EntityRef, Iam, IamError, IamResult};
+use iam::{EntityKind, EntityRef, IamError};
 use serde::Serialize;
 use serde_json::{Value, json};
 use tenancy::identity::DISABLING_POLICY;
@@ -77,21 +77,6 @@ impl HeldPolicies {
             "choices": listing::policy_choices(visit).await?,
             "buckets": grants::bucket_choices(visit).await?,
         }))
-    }
-
-    pub(super) async fn remove(
-        &self,
-        iam: &Iam,
-        actor: &Actor,
-        holder: EntityRef<'_>,
-    ) -> IamResult<()> {
-        for (_, arn) in self.attached.iter().flatten() {
-            iam.detach(actor, holder, arn).await?;
-        }
-        for name in self.inline.iter().flatten() {
-            iam.delete_inline(actor, holder, name).await?;
-        }
-        Ok(())
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! Names go into the query, because `..` is a valid name.
 
+mod bonds;
 mod client_settings;
 pub(super) mod documents;
 mod explain;

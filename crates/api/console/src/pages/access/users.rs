@@ -4,6 +4,7 @@ use iam::{EntityKind, EntitySpec, IamError, IamResult, Identity, IdentityRecord,
 use serde_json::{Value, json};
 use tenancy::identity::{DISABLING_DOCUMENT, DISABLING_POLICY, PolicySet};
 
+use super::bonds::HolderBonds;
 use super::grants::{self, ChosenGrant};
 use super::holders::{self, HeldPolicies};
 use super::{keys, listing};
@@ -213,19 +214,18 @@ pub(super) async fn delete(visit: &Visit) -> Outcome {
         // The first steps would end the login that the later ones need.
         return Err(Problem::invalid("You cannot delete the user that you are signed in as."));
     }
-    // The credentials go first, because the loss of a policy that denies would widen their rights.
     let clear = async {
-        if iam.has_password(&actor, user.name).await.unless_denied()? == Some(true) {
+        let has_password = iam.has_password(&actor, user.name).await?;
+        let keys = iam.list_keys(&actor, Some(user.name)).await?;
+        let bonds = HolderBonds::read(visit, user).await?;
+        // The credentials go first, because the loss of a policy that denies would widen their rights.
+        if has_password {
             iam.remove_password(&actor, user.name).await?;
         }
-        let keys = iam.list_keys(&actor, Some(user.name)).await?;
         for info in keys {
             iam.delete_key(&actor, Some(user.name), info.key.id.as_str()).await?;
         }
-        for group in groups_of(visit, user.name).await?.unwrap_or_default() {
-            iam.remove_member(&actor, &group.head().name, user.name).await?;
-        }
-        Ok(HeldPolicies::read(visit, user).await?.remove(iam, &actor, user).await?)
+        bonds.remove(visit).await
     };
     holders::delete_after(visit, user, Box::pin(clear)).await?;
     Ok(Reply::Go(Link::to(["access"])))

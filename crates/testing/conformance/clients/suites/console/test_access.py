@@ -144,6 +144,29 @@ class Users(AccessCase):
         self.assert_gone(self.iam.get_user, UserName=self.name)
         self.assertEqual(self.console.get(self.user_page).status, 404)
 
+    def test_a_failed_deletion_lifts_no_deny(self) -> None:
+        held = {"a-deny": deny("s3:DeleteObject", "*"), "minio-disabled": deny("*", "*"), "z-allow": allow("s3:*")}
+        self.iam.create_user(UserName=self.name)
+        self.iam.create_login_profile(UserName=self.name, Password=PASSWORD)
+        self.iam.attach_user_policy(UserName=self.name, PolicyArn="arn:aws:iam::aws:policy/readonly")
+        self.iam.create_group(GroupName=self.name)
+        self.iam.add_user_to_group(GroupName=self.name, UserName=self.name)
+        for name, statement in held.items():
+            self.iam.put_user_policy(UserName=self.name, PolicyName=name, PolicyDocument=policy(statement))
+        self.iam.put_group_policy(GroupName=self.name, PolicyName="minio-disabled", PolicyDocument=policy(deny("*", "*")))
+
+        def refused(lacking: str, page: str = self.user_page, action: str = "DeleteUser") -> list[str]:
+            clerk = Visitor(new_user(unique("n"), allow("iam:*"), deny(lacking, "*")))
+            self.assertEqual(clerk.post(page, action).status, 403)
+            return list(self.iam.list_user_policies(UserName=self.name)["PolicyNames"])
+
+        refused("iam:GetGroup", link("/access/group", name=self.name), "DeleteGroup")
+        self.assertEqual(self.iam.list_group_policies(GroupName=self.name)["PolicyNames"], ["minio-disabled"])
+        self.iam.delete_group_policy(GroupName=self.name, PolicyName="minio-disabled")
+        for lacking in ("iam:GetLoginProfile", "iam:ListGroupsForUser", "iam:ListAttachedUserPolicies"):
+            self.assertEqual(refused(lacking), list(held), lacking)
+        self.assertEqual(refused("iam:RemoveUserFromGroup"), ["a-deny", "minio-disabled"])
+
     def test_the_list_pages_and_searches(self) -> None:
         root = new_tenant(unique("t"))
         names = ["..", *(f"User{number:02}" for number in range(51))]
