@@ -6,7 +6,7 @@ use xml::Element;
 
 use super::access::{read_policy, write_policy};
 use super::list::bucket_names;
-use super::policy::{LOG_SERVICE, PolicyDraft};
+use super::policy::{LogWrite, PolicyDraft};
 use super::stored::{BucketStore, SettingKind};
 use crate::problem::{Problem, UnlessDenied as _};
 use crate::reply::{Outcome, Reply};
@@ -14,27 +14,48 @@ use crate::visit::Visit;
 
 const LOGGING: SettingKind = SettingKind("logging", "BucketLoggingStatus");
 const ENABLED: &str = "LoggingEnabled";
+const SAMPLE_FILE: &str = "2000-01-01-00-00-00-0123456789ABCDEF";
 
 /// `None` if the visitor may not read the setting.
-pub(super) async fn view(store: &BucketStore<'_>) -> Result<Option<Value>, Problem> {
+pub(super) async fn view(visit: &Visit, store: &BucketStore<'_>) -> Result<Option<Value>, Problem> {
     let Some(root) = store.read(LOGGING).await.unless_denied()? else { return Ok(None) };
     let target = root.at("LoggingEnabled/TargetBucket");
-    let mut doubt = None;
-    if !target.is_empty() {
-        doubt = match read_policy(&BucketStore { client: store.client.clone(), bucket: target })
-            .await
-        {
-            Ok(policy) if !policy.contains(LOG_SERVICE) => Some("no_grant"),
+    let doubt = match root.find(ENABLED) {
+        None => None,
+        Some(enabled) => match Box::pin(is_admitted(visit, store, enabled)).await {
+            Ok(true) => None,
+            Ok(false) => Some("no_grant"),
             Err(problem) if problem.code == "NoSuchBucket" => Some("no_bucket"),
-            _ => None,
-        };
-    }
+            Err(_) => Some("unknown"),
+        },
+    };
     Ok(Some(json!({
         "target": target,
         "prefix": root.at("LoggingEnabled/TargetPrefix"),
         "doubt": doubt,
         "choices": bucket_names(&store.client).await,
     })))
+}
+
+/// Whether the target's policy allows the files of this log.
+async fn is_admitted(
+    visit: &Visit,
+    store: &BucketStore<'_>,
+    enabled: &Element,
+) -> Result<bool, Problem> {
+    let target = BucketStore { client: store.client.clone(), bucket: enabled.at("TargetBucket") };
+    let policy = PolicyDraft::parse(target.bucket, &read_policy(&target).await?)?;
+    // Only the tenant that owns a bucket can read its policy.
+    let owner = visit.login()?.key.account;
+    let region = visit.config.control.gate.region();
+    let source = store.bucket;
+    let prefix = enabled.at("TargetPrefix");
+    let format = enabled.find("TargetObjectKeyFormat");
+    let key = match format.and_then(|format| format.find("PartitionedPrefix")) {
+        Some(_) => format!("{prefix}{owner}/{region}/{source}/2000/01/01/{SAMPLE_FILE}"),
+        None => format!("{prefix}{SAMPLE_FILE}"),
+    };
+    Ok(policy.allows_log(&LogWrite { source, key: &key, owner, region, time: visit.now() }))
 }
 
 /// Sets the log before the target's policy, because S3 then has checked that the target belongs to the same tenant.

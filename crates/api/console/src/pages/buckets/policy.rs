@@ -1,13 +1,27 @@
 //! Edits of a bucket policy that leave its other statements alone.
 
 use serde_json::{Value, json};
-use tenancy::policy::{Policy, PolicyKind};
-use types::BucketName;
+use tenancy::policy::{
+    AccessRequest, Decision, KeyValues, NamedPolicy, ObjectState, Policies, Policy, PolicyKind,
+    RequestContext, Subject, SubjectKind, decide,
+};
+use types::{AccountId, BucketName, UnixMillis};
 
 use crate::problem::Problem;
 
 /// The principal that writes access logs.
-pub(super) const LOG_SERVICE: &str = "logging.s3.amazonaws.com";
+const LOG_SERVICE: &str = "logging.s3.amazonaws.com";
+
+/// The write of one file of an access log.
+pub(super) struct LogWrite<'a> {
+    /// The bucket whose requests are recorded.
+    pub(super) source: &'a str,
+    pub(super) key: &'a str,
+    /// The tenant of both buckets.
+    pub(super) owner: AccountId,
+    pub(super) region: &'a str,
+    pub(super) time: UnixMillis,
+}
 
 pub(super) struct PolicyDraft {
     bucket: BucketName,
@@ -87,6 +101,30 @@ impl PolicyDraft {
         if !self.statements.contains(&statement) {
             self.statements.push(statement);
         }
+    }
+
+    /// Decides with the condition keys that the delivery of a log supplies.
+    pub(super) fn allows_log(&self, write: &LogWrite<'_>) -> bool {
+        let Ok(policy) = Policy::parse(&self.text(), PolicyKind::Bucket(&self.bucket)) else {
+            return false;
+        };
+        let policy = NamedPolicy { name: String::new(), policy: policy.into() };
+        let mut keys = KeyValues::new();
+        keys.push("aws:SourceArn", format!("arn:aws:s3:::{}", write.source));
+        keys.push("aws:SourceAccount", write.owner.to_string());
+        keys.push("s3:x-amz-acl", "bucket-owner-full-control");
+        let request = AccessRequest {
+            subject: &Subject::new(None, SubjectKind::Service(LOG_SERVICE)),
+            action: "s3:PutObject",
+            resource: &format!("arn:aws:s3:::{}/{}", self.bucket, write.key),
+            owner: write.owner,
+            region: write.region,
+            context: &RequestContext { is_secure: true, ..RequestContext::at(write.time) },
+            keys: &keys,
+            object: ObjectState::Irrelevant,
+        };
+        let policies = Policies { resource: Some(&policy), ..Policies::default() };
+        decide(&request, &policies).decision == Decision::Allow
     }
 
     /// Removes each statement that makes the policy public.

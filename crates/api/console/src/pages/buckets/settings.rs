@@ -59,7 +59,7 @@ pub(super) async fn show(visit: &Visit) -> Outcome {
         "feeds": Box::pin(feeds::view(visit, &store)).await?,
         "encryption": encryption.as_ref().map(encryption::view),
         "kms_keys": Box::pin(encryption::key_choices(visit, &store)).await,
-        "access_log": Box::pin(access_log::view(&store)).await?,
+        "access_log": Box::pin(access_log::view(visit, &store)).await?,
         "offers": Box::pin(offers(visit, store.bucket)).await?,
         "tags": tags.as_ref().map(tags::of),
         "quota_size": usage.as_ref().and_then(|row| row.quota_bytes).map(general::exact_size),

@@ -206,6 +206,18 @@ class BucketSettings(ConsoleCase):
         self.assertNotIn(self.name, names(self.done("DeleteBucket")))
         self.assertEqual(self.console.get(self.path).status, 404)
 
+    def test_the_access_log_is_good_only_with_its_own_grant(self) -> None:
+        logs, refusal = unique("logs"), "does not allow the log service"
+        self.s3.create_bucket(Bucket=logs)
+        self.assert_done(self.console.post(self.path, "EnableAccessLog", target=logs, prefix="a/", grant="on"))
+        page = self.console.get(self.path).body.decode()
+        self.assertFalse(refusal in page or "cannot tell whether the records" in page)
+        blind = Visitor(new_user(unique("user"), allow("s3:*", f"arn:aws:s3:::{self.name}")))
+        self.assert_shows(blind.get(self.path), "cannot tell whether the records")
+        for bucket, prefix in ((self.bucket, "a/"), (self.name, "b/")):
+            self.s3.put_bucket_logging(Bucket=bucket, BucketLoggingStatus={"LoggingEnabled": {"TargetBucket": logs, "TargetPrefix": prefix}})
+            self.assert_shows(self.console.get(f"/buckets/{bucket}/settings"), refusal)
+
     def test_a_prefix_that_matches_nothing_is_refused(self) -> None:
         page = f"/buckets/{self.bucket}/settings"
         self.assert_refused(self.console.post(page, "AllowPublicRead", prefix="/public/"), "prefix")
