@@ -143,7 +143,7 @@ function summary(run, ending) {
  * @param {import("./copies.js").Plan} plan
  * @returns {Promise<void>}
  */
-async function carryOut(run, plan) {
+async function runAndReport(run, plan) {
   /** @type {{objects: number, bytes: number} | null} */
   let total = null;
   current = run;
@@ -167,8 +167,26 @@ async function carryOut(run, plan) {
   else report(`Nothing was ${task.did.toLowerCase()}, because the selection has no current objects. Undelete a deleted folder first.`, true);
 }
 
+/**
+ * Also reports a failure of the page itself, which may come after objects have moved.
+ * @param {CopyRun} run
+ * @param {import("./copies.js").Plan} plan
+ * @returns {Promise<void>}
+ */
+async function carryOut(run, plan) {
+  try {
+    await runAndReport(run, plan);
+  } catch (error) {
+    current = null;
+    progress.close();
+    report(`${summary(run, "")} This page then failed, so reload it. ${messageOf(error)}`, true, run.leftOut);
+  }
+}
+
 /** @returns {Promise<void>} */
 async function submit() {
+  // The destination may have changed while an earlier plan was on its way.
+  cancelPlanning();
   const hasPlace = !byId("destination-place").hidden;
   const bucket = hasPlace ? chosen().bucket : (dialog.dataset.bucket ?? "");
   const fields = [...items];
@@ -219,7 +237,7 @@ for (const button of document.querySelectorAll("[data-task]")) {
 }
 dialog.addEventListener("submit", (event) => {
   event.preventDefault();
-  if (!planning) void submit();
+  void submit();
 });
 // The event comes late, perhaps after the next opening.
 dialog.addEventListener("close", () => dialog.open || cancelPlanning());

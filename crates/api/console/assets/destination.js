@@ -113,7 +113,9 @@ export async function offerPlaces() {
 }
 
 choices.tabIndex = -1;
-for (const control of [listed, typed]) control.addEventListener("change", () => enter(""));
+listed.addEventListener("change", () => enter(""));
+// Enter fires this just before it submits the form, so the folder must stay as the user sees it.
+typed.addEventListener("change", showFolders);
 path.addEventListener("input", () => {
   const text = path.value.replace(/^\/+/, "");
   folder = text === "" || text.endsWith("/") ? text : `${text}/`;

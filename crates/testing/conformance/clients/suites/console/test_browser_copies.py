@@ -123,6 +123,28 @@ class Copies(ConsoleCase):
         expect(self.outcome).to_have_text("Copied 1 object.")
         self.assertEqual(self.keys(), ["a", "copied"])
 
+    def test_the_last_typed_destination_counts(self) -> None:
+        def intercept(route: Route) -> None:
+            fields = route.request.post_data or ""
+            if "ListTargetBuckets" in fields:
+                return route.fulfill(json={"buckets": None})
+            return held.append(route) if "PlanCopies" in fields and not held else route.fallback()
+
+        other = unique()
+        self.s3.create_bucket(Bucket=other)
+        self.put("a", b"body")
+        held: list[Route] = []
+        self.tab.go(self.path)
+        self.page.route(f"**{self.path}", intercept)
+        self.begin("Move", "a")
+        self.page.locator("#destination-folder").fill("typed")
+        self.tab.button("Move").click()
+        wait_for(lambda: self.page.title() and held, "the request for the plan")
+        self.page.locator("#destination-typed").fill(other)
+        self.page.keyboard.press("Enter")
+        expect(self.outcome).to_have_text("Moved 1 object.")
+        self.assertEqual((self.keys(), self.contents(other)), ([], {"typed/a": b"body"}))
+
     def test_a_lost_answer_leaves_the_outcome_unknown(self) -> None:
         def lose_answer(route: Route) -> None:
             fields = route.request.post_data or ""
