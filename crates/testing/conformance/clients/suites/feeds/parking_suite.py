@@ -143,7 +143,7 @@ class Links(ConsoleCase):
         theirs = versions(self.s3, self.copy)
         self.await_link(lambda link: link["comparison"] and link["comparison"]["in_doubt"] == 2)
         self.assertEqual(versions(self.s3, self.copy), theirs)
-        self.assert_shows(self.console.get("/cluster/replication"), "2 versions in doubt")
+        self.assert_shows(self.console.get("/cluster/replication"), "found differences in 2 versions")
         self.assertRegex(SITE.run("replicate", "verify", self.bucket).stdout, "retyped.*other headers")
 
     def edit_rule(self, **changes: object) -> None:
