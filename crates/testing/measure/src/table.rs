@@ -60,7 +60,8 @@ impl TableCell {
             RateUnit::Bytes => format!("{cpu:.2} s/GiB"),
             RateUnit::Requests | RateUnit::Keys => format!("{cpu:.3} ms"),
         };
-        let (rate, peak_mb) = (with_unit(unit, rate), self.peak_bytes().unwrap_or(0) / 1_000_000);
+        let rate = with_unit(unit, rate);
+        let peak_mb = self.peak_bytes().unwrap_or(0) / 1_000_000;
         let mut text = format!("**{rate}**, {cpu}");
         let p99 = median(reports.iter().map(|report| report.total.latency_ms.p99).collect());
         if p99 > 0.0 {
