@@ -14,6 +14,7 @@ use types::{AccountId, BatchId, ErrorKind, Revision, TenantName, UnixMillis};
 
 use crate::policy::acl::PublicAccessBlock;
 use crate::policy::{Policy, PolicyError, PolicyKind};
+use crate::site::changes::admit_deletion;
 use crate::site::{NotPrimary, RecordOwner, admit_change};
 use crate::{EmailAddress, control, damaged, formats, holdings};
 
@@ -486,7 +487,7 @@ where
         if let Some(email) = &account.settings.email {
             batch.write(Write::Delete(name_key(email)?));
         }
-        admit_change(kv, &mut batch, RecordOwner::Tenant(id)).await?;
+        admit_deletion(kv, &mut batch, id).await?;
         Ok(commit_known(kv, writer(), batch).await?.map(drop))
     })
     .await

@@ -11,7 +11,7 @@ use runtime::Runtime;
 use standby::{Kept, KeptCause, PartError, PartMode, SendProgress, Shortfall, SiteLink, SitePart};
 use tenancy::site::SiteRecord;
 use tokio::sync::Mutex;
-use types::{BucketName, ErrorKind};
+use types::{AccountId, BucketName, ErrorKind};
 
 use crate::backlog::Notes;
 use crate::fault::part_error;
@@ -157,6 +157,19 @@ impl SitePart for BucketsPart {
                 || !(is_paired || all.iter().any(takes_it))
         };
         Ok(all.iter().filter(is_listed).map(shown).collect())
+    }
+
+    async fn hide_leftovers(&self, site: &SiteRecord, account: AccountId) -> Result<(), PartError> {
+        let engine = &self.handles.engine;
+        for bucket in engine.survey_buckets().await.map_err(part_error)?.buckets {
+            // The primary knows neither a recovered bucket nor an unfinished fork, so it drops neither.
+            let is_own = bucket.flags.site.mark == SiteMark::Aside || bucket.flags.is_filling;
+            if bucket.owner == account && is_own {
+                let dropped = engine.drop_followed(site, &bucket.name, bucket.identity());
+                dropped.await.map_err(part_error)?;
+            }
+        }
+        Ok(())
     }
 
     async fn expire_kept(&self, site: &SiteRecord) -> Result<(), PartError> {

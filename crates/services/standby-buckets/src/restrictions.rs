@@ -1,7 +1,8 @@
 //! Keeps objects and policies from overtaking the settings that restrict all buckets of their tenant.
 //!
 //! Those settings travel with the tenants. So a call names them as the primary has them after it has read what the call
-//! carries, and the standby refuses the call until it enforces them too.
+//! carries, and the standby refuses the call until it enforces them too. Their lifting waits in turn
+//! (`standby-tenants/src/waits.rs`).
 
 use kv::{Kv, KvError};
 use serde::{Deserialize, Serialize};

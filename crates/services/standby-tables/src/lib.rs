@@ -13,17 +13,18 @@ mod wire;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kv::lease::BatchIds;
 use kv::{Direction, KeyRange, Kv, control};
 use parking_lot::Mutex;
 use runtime::Runtime;
 use standby::{Kept, KeptCause, PartError, PartMode, SendProgress, Shortfall, SiteLink, SitePart};
-use table_backups::{LoggedTable, Transfer, TransferKind, TransferStatus};
+use table_backups::{KeptBackup, KeptBackups, LoggedTable, Transfer, TransferKind, TransferStatus};
 use tables::SiteError;
 use tables::engine::Engine;
 use tables::engine::site::SiteTables;
 use tables::schema::site::{KeepCause, KeptTable, TableMode};
 use tenancy::site::SiteRecord;
-use types::{ErrorKind, TableId, TableName};
+use types::{AccountId, ErrorKind, TableId, TableName};
 
 use sender::{Sender, SenderMemory};
 use wire::Reply;
@@ -31,6 +32,7 @@ use wire::Reply;
 const NAME: &str = "tables";
 /// What the id of a kept table begins with.
 const KEPT_PREFIX: &str = "table-";
+const BACKUP: &str = "backup";
 const CONTENTS_MAX: usize = 5;
 const EXPIRED_AT_ONCE: usize = 32;
 const TRANSFERS_COUNTED_MAX: usize = 1000;
@@ -39,6 +41,7 @@ const TRANSFERS_COUNTED_MAX: usize = 1000;
 pub struct TablesPart {
     /// `None` if the metadata store serves no tables.
     tables: Option<SiteTables>,
+    backups: KeptBackups,
     kv: Arc<dyn Kv>,
     runtime: Runtime,
     /// A step takes it, and puts it back. After a failure the next step asks the standby again.
@@ -47,9 +50,15 @@ pub struct TablesPart {
 
 impl TablesPart {
     /// `engine` is `None` if the metadata store serves no tables.
-    pub fn new(engine: Option<Engine>, kv: Arc<dyn Kv>, runtime: Runtime) -> Self {
+    pub fn new(
+        engine: Option<Engine>,
+        kv: Arc<dyn Kv>,
+        runtime: Runtime,
+        writer: BatchIds,
+    ) -> Self {
         let tables = engine.map(|engine| SiteTables::new(engine, LoggedTable::mark));
-        Self { tables, kv, runtime, memory: Mutex::default() }
+        let backups = KeptBackups { kv: kv.clone(), runtime: runtime.clone(), writer };
+        Self { tables, backups, kv, runtime, memory: Mutex::default() }
     }
 
     /// The engine, and the id of the kept table that operators name.
@@ -57,6 +66,27 @@ impl TablesPart {
         let id = kept.id.strip_prefix(KEPT_PREFIX).and_then(|id| id.parse().ok());
         self.tables.as_ref().zip(id).ok_or_else(|| part_error(SiteError::NotKept))
     }
+
+    async fn find_backup(&self, kept: &Kept) -> Result<KeptBackup, PartError> {
+        let all = self.backups.list().await?;
+        all.into_iter().find(|it| shown_backup(it).id == kept.id).ok_or_else(backup_not_kept)
+    }
+}
+
+fn shown_backup(backup: &KeptBackup) -> Kept {
+    Kept {
+        id: format!("{BACKUP}-{}-{}", backup.account, backup.id),
+        kind: BACKUP.to_owned(),
+        name: backup.name.clone(),
+        account: backup.account,
+        cause: KeptCause::Unsent,
+        kept_at: backup.kept_at_ms,
+        expires_at: backup.expires_at_ms,
+    }
+}
+
+fn backup_not_kept() -> PartError {
+    PartError::new(ErrorKind::NotFound, "the backup is not kept at this site")
 }
 
 #[async_trait::async_trait]
@@ -95,6 +125,11 @@ impl SitePart for TablesPart {
         }
         *self.memory.lock() = Some(memory);
         progress
+    }
+
+    /// The standby has all tables as of one moment, or lacks some of their items.
+    fn leaves_stale_data(&self) -> bool {
+        false
     }
 
     async fn receive(&self, _: &SiteRecord, call: &str, body: Bytes) -> Result<Bytes, PartError> {
@@ -179,7 +214,16 @@ impl SitePart for TablesPart {
             kept_at: kept.kept_at_ms,
             expires_at: keep_deleted.and_then(|keep| kept.expires_at(keep)),
         };
-        Ok(tables.kept().await.map_err(part_error)?.into_iter().map(shown).collect())
+        let mut all =
+            Vec::from_iter(tables.kept().await.map_err(part_error)?.into_iter().map(shown));
+        all.extend(self.backups.list().await?.iter().map(shown_backup));
+        Ok(all)
+    }
+
+    async fn hide_leftovers(&self, site: &SiteRecord, account: AccountId) -> Result<(), PartError> {
+        let Some(tables) = &self.tables else { return Ok(()) };
+        self.backups.set_aside(site, account).await?;
+        tables.hide_recovered(account).await.map_err(part_error)
     }
 
     async fn expire_kept(&self, site: &SiteRecord) -> Result<(), PartError> {
@@ -188,6 +232,14 @@ impl SitePart for TablesPart {
     }
 
     async fn recover(&self, kept: &Kept, name: &str) -> Result<(), PartError> {
+        if kept.kind == BACKUP {
+            if name != kept.name {
+                let message = "a backup keeps its name: recover it without --as";
+                return Err(PartError::new(ErrorKind::Invalid, message));
+            }
+            let was_kept = self.backups.recover(&self.find_backup(kept).await?).await?;
+            return was_kept.then_some(()).ok_or_else(backup_not_kept);
+        }
         let (tables, id) = self.find(kept)?;
         let name =
             TableName::new(name).map_err(|error| PartError::new(ErrorKind::Invalid, error))?;
@@ -195,6 +247,10 @@ impl SitePart for TablesPart {
     }
 
     async fn discard(&self, kept: &Kept) -> Result<(), PartError> {
+        if kept.kind == BACKUP {
+            let was_kept = self.backups.discard(&self.find_backup(kept).await?).await?;
+            return was_kept.then_some(()).ok_or_else(backup_not_kept);
+        }
         let (tables, id) = self.find(kept)?;
         tables.discard(id).await.map_err(part_error)
     }

@@ -84,8 +84,16 @@ impl TenantsConfig {
             }
             whole => whole?,
         };
-        if let (RecordOwner::Tenant(id), TenantRecord::Absent) = (changes.owner, &changes.tenant) {
-            self.remove_tenant(round, id).await?;
+        // Last, because the revocations must not depend on it.
+        if let RecordOwner::Tenant(id) = changes.owner {
+            match changes.tenant {
+                TenantRecord::Absent => {
+                    self.hide_leftovers(round, id).await?;
+                    self.remove_tenant(round, id).await?;
+                }
+                TenantRecord::Placeholder(_) => self.hide_leftovers(round, id).await?,
+                TenantRecord::Present(_) | TenantRecord::Unreadable => {}
+            }
         }
         Ok(causes)
     }
@@ -256,7 +264,9 @@ impl TenantsConfig {
         let found = self.kv.get(&key).await?;
         let stored = found.as_ref().and_then(|found| control::parse::<Account>(&found.value));
         let mut account = match (wanted, stored) {
-            (TenantRecord::Present(portable), _) => control::decode(&key, portable.as_bytes())?,
+            (TenantRecord::Present(portable) | TenantRecord::Placeholder(portable), _) => {
+                control::decode(&key, portable.as_bytes())?
+            }
             (TenantRecord::Unreadable, stored) => stored.ok_or(ChangeError::NoTenant)?,
             (TenantRecord::Absent, None) => return Ok(true),
             (TenantRecord::Absent, Some(stored)) => {
@@ -343,7 +353,7 @@ fn sealed(
 }
 
 /// A deleted tenant frees its name and address at once, even if its data stays for a while.
-fn without_names(tenant: Account) -> Account {
+pub(crate) fn without_names(tenant: Account) -> Account {
     let settings = account::TenantSettings { email: None, ..tenant.settings };
     Account { name: None, settings, identity_counts: BTreeMap::new(), ..tenant }
 }

@@ -19,6 +19,7 @@ mod successors;
 mod survey;
 #[cfg(test)]
 mod tests;
+mod waits;
 mod wire;
 
 use std::sync::Arc;
@@ -59,6 +60,8 @@ pub struct TenantsConfig {
     pub cluster: ClusterId,
     /// The root account with which this cluster was made.
     pub first_root: AccountId,
+    /// The other parts of this site, which have the tenants' data.
+    pub data_parts: Vec<Arc<dyn SitePart>>,
 }
 
 /// The tenants of one site of a pair.
@@ -153,6 +156,8 @@ enum ChangeError {
         "the tenant's record cannot be read at the primary, and the standby has no readable one"
     )]
     NoTenant,
+    #[error("the data of the deleted tenant with this number was not set aside: {0}")]
+    NotHidden(PartError),
     #[error(transparent)]
     Kv(#[from] KvError),
 }
@@ -174,6 +179,8 @@ impl ChangeError {
         match self {
             Self::OtherRole | Self::Overtaken => ErrorKind::Unavailable,
             Self::NoTenant => ErrorKind::Corrupt,
+            // Whatever the cause, it must not end the call, which has other tenants' revocations.
+            Self::NotHidden(_) => ErrorKind::Conflict,
             Self::Kv(error) => error.kind(),
         }
     }

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use kv::control::{self, FORMAT_VERSION, TENANT};
-use kv::{Batch, Write};
+use kv::{Batch, Cursor, Write};
 use standby::PartMode;
 use tenancy::account::{Account, TenantSettings};
 use tenancy::site::{NotPrimary, RecordOwner, SiteReading, SiteRecord, changes};
@@ -134,9 +134,15 @@ impl TenantsConfig {
     }
 
     async fn drop_log(&self, site: &SiteRecord) -> Result<(), ChangeError> {
-        for some in changes::unsent(&*self.kv).await?.chunks(TENANTS_PER_BATCH) {
+        let mut keys =
+            Vec::from_iter(changes::unsent(&*self.kv).await?.into_iter().map(|it| it.key));
+        let mut deletions = Cursor::live(&*self.kv, changes::deletions()?);
+        while let Some(entry) = deletions.next().await? {
+            keys.push(entry.key);
+        }
+        for some in keys.chunks(TENANTS_PER_BATCH) {
             let mut batch = Batch::default();
-            batch.writes.extend(some.iter().map(|change| Write::Delete(change.key.clone())));
+            batch.writes.extend(some.iter().cloned().map(Write::Delete));
             if !self.commit_for(site, batch).await? {
                 return Err(ChangeError::OtherRole);
             }

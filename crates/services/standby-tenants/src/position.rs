@@ -83,6 +83,7 @@ impl TenantsConfig {
                 None => differences.absent.push(record.key),
                 Some(stored) if stored.digest != record.digest || has_twin => {
                     differences.changed.push(record.key);
+                    differences.tenants.extend(stored.held);
                 }
                 Some(_) => {}
             }

@@ -1,6 +1,6 @@
 //! One round at the primary: compares a scope with the standby, and sends what differs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kv::control::{self, ACCESS_KEY, TENANT};
 use kv::{Key, KvError, Reader};
@@ -10,6 +10,7 @@ use tenancy::site::{RecordOwner, SiteRecord, changes};
 
 use crate::kinds::FollowedKind;
 use crate::records::{JsonRecord, ListedRecord, Listing, digest_of, text_of};
+use crate::waits::{Widening, Withheld};
 use crate::wire::{
     self, Changes, Comparison, Differences, Fault, OwnerChanges, RecordChange, RecordDigest,
     RecordEdit, Scope, TenantRecord,
@@ -29,7 +30,15 @@ pub(crate) struct Round<'a> {
     /// The owners that the log names. The standby rewrites their records even if nothing of theirs differs, because a
     /// revocation of sessions lies among the cluster's records, and only that rewrite makes the gates read it.
     pub(crate) logged: &'a [RecordOwner],
+    /// The changes that have waited long enough.
+    pub(crate) released: &'a BTreeMap<RecordOwner, Widening>,
     pub(crate) records_max: usize,
+}
+
+/// What the standby still lacks after a round.
+pub(crate) struct RoundOutcome {
+    pub(crate) faults: Vec<Fault>,
+    pub(crate) withheld: BTreeMap<RecordOwner, Widening>,
 }
 
 /// In the order in which they are sent.
@@ -45,8 +54,8 @@ enum Difference {
 type OwnerDifferences = Vec<(Difference, String)>;
 
 impl Round<'_> {
-    /// Returns what the standby still lacks; `None`, without a call, if the scope has too many records.
-    pub(crate) async fn run(&self) -> Result<Option<Vec<Fault>>, PartError> {
+    /// `None`, without a call, if the scope has too many records.
+    pub(crate) async fn run(&self) -> Result<Option<RoundOutcome>, PartError> {
         let snapshot = self.config.kv.snapshot().await?;
         let revision = changes::last_change(&*snapshot).await?.0;
         let listing = self.config.list(&*snapshot, self.scope, self.records_max).await?;
@@ -61,13 +70,18 @@ impl Round<'_> {
             scope: self.scope.clone(),
             records: digests.collect(),
         };
-        let differences = self.link.call_json(PART, wire::COMPARE, &comparison).await?;
+        let mut differences = self.link.call_json(PART, wire::COMPARE, &comparison).await?;
+        let withheld = self.withhold(&*snapshot, &listing, &mut differences).await?;
 
         let changes = Changes { revision, owners: Vec::new() };
         let mut parcel =
             Parcel { link: self.link, changes, records: 0, bytes: 0, faults: unreadable(&listing) };
         for (owner, differences) in self.by_owner(differences, &listing) {
-            parcel.begin(owner, tenant_record(owner, &listing)?).await?;
+            let tenant = match withheld.get(&owner) {
+                Some(withheld) => withheld.record.clone(),
+                None => tenant_record(owner, &listing)?,
+            };
+            parcel.begin(owner, tenant).await?;
             for some in differences.chunks(RECORDS_PER_READ) {
                 for change in self.read_changes(&*snapshot, some, &listing).await? {
                     parcel.add(change).await?;
@@ -75,7 +89,40 @@ impl Round<'_> {
             }
         }
         parcel.send().await?;
-        Ok(Some(parcel.faults))
+        let withheld = withheld.into_iter().map(|(owner, it)| (owner, it.change)).collect();
+        Ok(Some(RoundOutcome { faults: parcel.faults, withheld }))
+    }
+
+    /// Finds the changes that must wait, and leaves only removals in the `differences` of a successor that waits.
+    async fn withhold(
+        &self,
+        snapshot: &dyn Reader,
+        listing: &Listing,
+        differences: &mut Differences,
+    ) -> Result<BTreeMap<RecordOwner, Withheld>, KvError> {
+        let formers = differences.tenants.iter();
+        let formers = formers.filter_map(|portable| control::parse::<Account>(portable.as_bytes()));
+        let formers = BTreeMap::from_iter(formers.map(|former| (former.id, former)));
+        let mut all = BTreeMap::new();
+        for key in differences.changed.iter().chain(&differences.absent) {
+            let owner = listing.get(key).filter(|it| it.kind == TENANT).map(|it| it.owner);
+            let Some(owner @ RecordOwner::Tenant(id)) = owner else { continue };
+            let released = self.released.get(&owner).copied();
+            let withheld = self.config.withheld(snapshot, id, formers.get(&id), released).await?;
+            all.extend(withheld.map(|withheld| (owner, withheld)));
+        }
+        let waits = |listed: &ListedRecord| {
+            let change = all.get(&listed.owner).map(|it| it.change);
+            listed.kind != TENANT && matches!(change, Some(Widening::Successor(_)))
+        };
+        // Whatever the standby has under such a number is the predecessor's, even if it equals a record of the successor.
+        let absent = BTreeSet::from_iter(&differences.absent);
+        for (key, listed) in listing.iter().filter(|(key, it)| waits(it) && !absent.contains(key)) {
+            differences.extra.push(wire::ExtraRecord { key: key.clone(), owner: listed.owner });
+        }
+        differences.changed.retain(|key| !listing.get(key).is_some_and(waits));
+        differences.absent.retain(|key| !listing.get(key).is_some_and(waits));
+        Ok(all)
     }
 
     /// Turns what is stored into what the standby shall have.

@@ -11,11 +11,12 @@ use tenancy::site::changes::{self, UnsentChange};
 use tenancy::site::{RecordOwner, SiteRecord};
 use types::{Revision, limits};
 
-use crate::TenantsConfig;
 use crate::position::PairTerm;
 use crate::records::{LAST_ACCOUNT, tenants_from};
-use crate::round::Round;
+use crate::round::{Round, RoundOutcome};
+use crate::waits::{WaitClaim, Waits, Widening};
 use crate::wire::{AccountRange, Fault, Scope};
+use crate::{PART, TenantsConfig};
 
 const TENANTS_PER_ROUND: usize = 100;
 /// A round of several tenants is cut down beyond this, so that its digests fit a call.
@@ -34,8 +35,10 @@ pub(crate) struct SenderState {
     compared_tenants: u64,
     /// The end of the last whole comparison.
     compared_at: Option<Duration>,
-    complete_at: Option<Duration>,
+    /// Each earlier change has arrived, has failed, or waits.
+    sent_at: Option<Duration>,
     failures: BTreeMap<RecordOwner, Failure>,
+    waits: Waits,
 }
 
 /// The standby lacks something of an owner.
@@ -58,18 +61,31 @@ impl TenantsConfig {
         slot.take_if(|state| state.term != PairTerm::of(site));
         if slot.is_none() {
             // Gives this sender's rounds a position above those of its predecessor, which may have had other keys.
-            let mut batch = Batch::default();
-            changes::log_change(batch.frees_room(), RecordOwner::Cluster)?;
-            self.commit(batch).await?;
+            self.log_again(RecordOwner::Cluster).await?;
         }
         let state = slot.get_or_insert_with(|| SenderState::new(site));
-        let mut step = SendStep { config: self, link, site, state, began_at };
+        let released = state.waits.release(link.other_parts(PART));
+        for owner in released.keys() {
+            // Without a higher position, a late call of the round that kept the change back would undo it.
+            self.log_again(*owner).await?;
+        }
+        let mut step = SendStep { config: self, link, site, state, began_at, released };
         let is_log_sent = step.send_log().await?;
         step.compare_some().await?;
         if is_log_sent && state.compared_at.is_some() {
-            state.complete_at = Some(began_at);
+            state.sent_at = Some(began_at);
         }
         Ok(state.progress(is_log_sent))
+    }
+
+    /// Makes `owner` due, and raises the position of all later rounds.
+    async fn log_again(&self, owner: RecordOwner) -> Result<(), KvError> {
+        let mut batch = Batch::default();
+        changes::log_change(batch.frees_room(), owner)?;
+        if self.commit(batch).await? {
+            return Ok(());
+        }
+        Err(KvError::Unavailable("the log of the tenants' changes was not written".to_owned()))
     }
 
     /// Deletes those of these entries that no later change has rewritten.
@@ -100,6 +116,7 @@ struct SendStep<'a> {
     site: &'a SiteRecord,
     state: &'a mut SenderState,
     began_at: Duration,
+    released: BTreeMap<RecordOwner, Widening>,
 }
 
 impl SendStep<'_> {
@@ -158,8 +175,19 @@ impl SendStep<'_> {
     ) -> Result<bool, PartError> {
         let Self { config, link, site, .. } = *self;
         let records_max = if tenants > 1 { ROUND_MAX_RECORDS } else { usize::MAX };
-        let round = Round { config, link, site, scope, logged, records_max };
-        let Some(faults) = round.run().await? else { return Ok(false) };
+        let released = &self.released;
+        let round = Round { config, link, site, scope, logged, released, records_max };
+        let Some(RoundOutcome { faults, withheld }) = round.run().await? else { return Ok(false) };
+        // Only a time after the round's snapshot lies behind each change that it has seen.
+        let now = config.runtime.clock.monotonic();
+        for (owner, change) in &withheld {
+            // A failure has let `sent_at` pass the change.
+            let has_failed = self.state.failures.contains_key(owner);
+            let claim =
+                if has_failed { WaitClaim::Missing } else { WaitClaim::Bound(self.state.sent_at) };
+            self.state.waits.note(*owner, *change, now, claim);
+        }
+        self.state.waits.end(|owner| scope.covers(owner) && !withheld.contains_key(&owner));
         self.state.failures.retain(|owner, _| !scope.covers(*owner));
         let retry_at = self.began_at + RETRY_PAUSE;
         for Fault { owner, cause } in faults {
@@ -177,8 +205,9 @@ impl SenderState {
             next_account: None,
             compared_tenants: 0,
             compared_at: None,
-            complete_at: None,
+            sent_at: None,
             failures: BTreeMap::new(),
+            waits: Waits::default(),
         }
     }
 
@@ -213,10 +242,11 @@ impl SenderState {
                 cause: "they are named once the faults above are mended".to_owned(),
             });
         }
+        missing.extend(self.waits.shortfalls());
         let copying =
             CopyProgress { unit: "tenants".to_owned(), done: self.compared_tenants, total: None };
         SendProgress {
-            complete_at: self.complete_at,
+            complete_at: self.waits.bound(self.sent_at),
             missing,
             copying: self.compared_at.is_none().then_some(copying),
             has_more: !is_log_sent || self.next_account.is_some(),

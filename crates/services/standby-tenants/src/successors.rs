@@ -1,7 +1,8 @@
 //! Keeps a new tenant from inheriting what a former tenant with its account number has left at the standby.
 //!
 //! A comparison never removes the names of KMS keys, because kept objects may need them. And a queue of the former tenant
-//! may have the name of one of the successor's.
+//! may have the name of one of the successor's. The other parts hide what only this site has, such as backups. What follows
+//! the primary has left before the successor is sent (`waits.rs`).
 
 use kv::control::{self, NAMED_KEY, QUEUE, TENANT};
 use kv::{Batch, Cursor, Versioned, Write};
@@ -13,6 +14,20 @@ use crate::position::Position;
 use crate::{ChangeError, TenantsConfig};
 
 impl TenantsConfig {
+    /// See [`standby::SitePart::hide_leftovers`].
+    pub(crate) async fn hide_leftovers(
+        &self,
+        round: &Position,
+        id: AccountId,
+    ) -> Result<(), ChangeError> {
+        // A late call must not hide what an operator has given to the successor since.
+        let site = self.guard_round(round, &mut Batch::default()).await?;
+        for part in &self.data_parts {
+            part.hide_leftovers(&site, id).await.map_err(ChangeError::NotHidden)?;
+        }
+        Ok(())
+    }
+
     /// Clears the number `id`, unless the standby has the tenant whose record is `portable`.
     pub(crate) async fn clear_for_successor(
         &self,
@@ -29,8 +44,13 @@ impl TenantsConfig {
                 stored.is_some_and(|it| it.created_at_ms != wanted.created_at_ms)
             })
         };
-        if !is_new(self.kv.get(&tenant_key).await?.as_ref()) {
+        let former = self.kv.get(&tenant_key).await?;
+        if !is_new(former.as_ref()) {
             return Ok(());
+        }
+        // A deleted tenant keeps its record here for as long as it has data.
+        if former.is_some() {
+            self.hide_leftovers(round, id).await?;
         }
         for kind in [QUEUE, NAMED_KEY] {
             let mut entries = Cursor::live(&*self.kv, holdings::range_of(kind, id)?);

@@ -50,6 +50,8 @@ pub(crate) struct Differences {
     pub(crate) extra: Vec<ExtraRecord>,
     pub(crate) changed: Vec<String>,
     pub(crate) absent: Vec<String>,
+    /// The standby's readable records of the tenants among `changed`.
+    pub(crate) tenants: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -78,6 +80,8 @@ pub(crate) struct OwnerChanges {
 #[serde(rename_all = "snake_case")]
 pub(crate) enum TenantRecord {
     Present(String),
+    /// A new tenant waits for this number. Until then the number has this record, without names, identities and keys.
+    Placeholder(String),
     Absent,
     Unreadable,
 }

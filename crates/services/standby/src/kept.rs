@@ -1,4 +1,4 @@
-//! The operators' orders for buckets, tables and queues that this site has set aside.
+//! The operators' orders for buckets, tables, backups and queues that this site has set aside.
 
 use std::sync::Arc;
 

@@ -29,7 +29,7 @@ mod worker;
 pub use answers::{CallKind, VerifiedCall};
 pub use error::SiteError;
 pub use line::{OutboundTransport, SiteTransport};
-pub use link::{BODY_BYTES_MAX, LinkError, PartCalls, SiteLink, decode, encode};
+pub use link::{BODY_BYTES_MAX, LinkError, OtherParts, PartCalls, SiteLink, decode, encode};
 pub use pairing::PairingRequest;
 pub use part::{
     CopyProgress, Kept, KeptCause, PartError, PartMode, SendProgress, Shortfall, SitePart,

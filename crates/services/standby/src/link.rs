@@ -1,6 +1,7 @@
 //! A part's calls to its counterpart at the standby.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -17,6 +18,20 @@ pub const BODY_BYTES_MAX: usize = 16 << 20;
 pub trait PartCalls: Send + Sync + 'static {
     /// See [`SiteLink::call`].
     async fn call(&self, part: &str, name: &str, body: Bytes) -> Result<Bytes, LinkError>;
+
+    /// See [`SiteLink::other_parts`]. By default nothing is known.
+    fn other_parts(&self, _part: &str) -> OtherParts {
+        OtherParts::default()
+    }
+}
+
+/// How far the other parts have come in this epoch and copy.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct OtherParts {
+    /// The earliest of their [`SendProgress::complete_at`](crate::SendProgress::complete_at).
+    pub complete_at: Option<Duration>,
+    /// Set while one has exceptions to that, which the standby may serve in a former state.
+    pub has_stale_data: bool,
 }
 
 /// The line to the standby, for one epoch and copy. It carries many calls at once.
@@ -35,6 +50,11 @@ impl SiteLink {
     /// After any error, the call may have been applied, or may still be.
     pub async fn call(&self, part: &str, name: &str, body: Bytes) -> Result<Bytes, LinkError> {
         self.0.call(part, name, body).await
+    }
+
+    /// The progress of all parts but `part`, for a change that must not overtake theirs.
+    pub fn other_parts(&self, part: &str) -> OtherParts {
+        self.0.other_parts(part)
     }
 
     /// Like [`SiteLink::call`], with bodies in JSON.

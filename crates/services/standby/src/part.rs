@@ -45,6 +45,11 @@ pub trait SitePart: Send + Sync + 'static {
     /// One bounded step of sending, of about a second. The primary's leader calls it in a loop of its own for each part.
     async fn send(&self, link: &SiteLink, site: &SiteRecord) -> Result<SendProgress, PartError>;
 
+    /// Whether the standby may serve a former state of what [`SendProgress::missing`] names. Otherwise it only lacks that.
+    fn leaves_stale_data(&self) -> bool {
+        true
+    }
+
     /// Answers a call of [`SitePart::send`], on any machine of the standby. Its signature, pair, epoch and copy have been checked.
     async fn receive(&self, site: &SiteRecord, call: &str, body: Bytes)
     -> Result<Bytes, PartError>;
@@ -65,12 +70,22 @@ pub trait SitePart: Send + Sync + 'static {
         Ok(Vec::new())
     }
 
+    /// Sets aside what only this standby has of a deleted tenant, such as recovered buckets, so that a new tenant with the
+    /// number `account` finds none of it. It deletes nothing, and leaves what follows the primary. It can be repeated.
+    async fn hide_leftovers(
+        &self,
+        _site: &SiteRecord,
+        _account: AccountId,
+    ) -> Result<(), PartError> {
+        Ok(())
+    }
+
     /// Discards a bounded amount of what has been kept long enough. The leader calls it in every role.
     async fn expire_kept(&self, _site: &SiteRecord) -> Result<(), PartError> {
         Ok(())
     }
 
-    /// Gives `kept` back to its tenant under `name`.
+    /// Gives `kept` to the tenant that has its account number, under `name`.
     async fn recover(&self, kept: &Kept, _name: &str) -> Result<(), PartError> {
         Err(PartError::new(ErrorKind::NotFound, format!("{} is not kept here", kept.id)))
     }
@@ -129,12 +144,12 @@ pub struct CopyProgress {
     pub total: Option<u64>,
 }
 
-/// A bucket, table or queue that was set aside.
+/// A bucket, table, backup or queue that was set aside.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Kept {
     /// The name that operators give to commands. It is unique among all parts.
     pub id: String,
-    /// `bucket`, `table` or `queue`.
+    /// `bucket`, `table`, `backup` or `queue`.
     pub kind: String,
     /// The name that it had.
     pub name: String,

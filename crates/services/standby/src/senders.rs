@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 
 use crate::answers::PART_PREFIX;
 use crate::line::SiteLine;
-use crate::link::{LinkError, PartCalls, SiteLink};
+use crate::link::{LinkError, OtherParts, PartCalls, SiteLink};
 use crate::part::{SendProgress, SitePart};
 use crate::records::PairReading;
 use crate::report::{PartReport, bounded, bounded_text, millis};
@@ -42,7 +42,6 @@ impl LeaderTerm {
 /// The loops of one epoch, copy and address. Dropping this ends them.
 pub(crate) struct PartSenders {
     calls: Arc<SignedCalls>,
-    parts: Vec<Arc<Mutex<SenderState>>>,
     _loops: JoinSet<()>,
 }
 
@@ -50,10 +49,13 @@ struct SignedCalls {
     line: SiteLine,
     pair: Mutex<PairReading>,
     has_called: AtomicBool,
+    parts: Vec<Arc<Mutex<SenderState>>>,
 }
 
 struct SenderState {
     name: &'static str,
+    /// See [`SitePart::leaves_stale_data`].
+    leaves_stale_data: bool,
     progress: SendProgress,
     error: Option<String>,
 }
@@ -66,6 +68,19 @@ impl PartCalls for SignedCalls {
         self.has_called.store(true, Ordering::Relaxed);
         outcome
     }
+
+    fn other_parts(&self, part: &str) -> OtherParts {
+        let mut others = OtherParts { complete_at: Some(Duration::MAX), has_stale_data: false };
+        for other in &self.parts {
+            let SenderState { name, leaves_stale_data, progress, .. } = &*other.lock();
+            if *name != part {
+                // `None` is the least of all.
+                others.complete_at = others.complete_at.min(progress.complete_at);
+                others.has_stale_data |= *leaves_stale_data && !progress.missing.is_empty();
+            }
+        }
+        others
+    }
 }
 
 impl PartSenders {
@@ -75,18 +90,18 @@ impl PartSenders {
         line: SiteLine,
         term: &LeaderTerm,
     ) -> Self {
-        let has_called = AtomicBool::new(false);
-        let calls = Arc::new(SignedCalls { line, pair: Mutex::new(pair.clone()), has_called });
+        let states = site.config.parts.iter().map(|part| SenderState::new(&**part));
+        let calls = Arc::new(SignedCalls {
+            line,
+            pair: Mutex::new(pair.clone()),
+            has_called: AtomicBool::new(false),
+            parts: states.map(|state| Arc::new(Mutex::new(state))).collect(),
+        });
         let mut loops = JoinSet::new();
-        let mut parts = Vec::new();
-        for part in &site.config.parts {
-            let progress = SendProgress::default();
-            let state =
-                Arc::new(Mutex::new(SenderState { name: part.name(), progress, error: None }));
-            parts.push(state.clone());
+        for (part, state) in site.config.parts.iter().zip(calls.parts.clone()) {
             loops.spawn(send(site.clone(), part.clone(), calls.clone(), state, term.clone()));
         }
-        Self { calls, parts, _loops: loops }
+        Self { calls, _loops: loops }
     }
 
     /// Gives the loops the newest records. Returns `false` if these need other loops.
@@ -110,7 +125,7 @@ impl PartSenders {
 
     /// Whether the standby has every change that was acknowledged until `moment`.
     pub(crate) fn are_complete_after(&self, moment: Duration) -> bool {
-        self.parts.iter().all(|part| {
+        self.calls.parts.iter().all(|part| {
             let part = part.lock();
             part.progress.missing.is_empty() && part.progress.complete_at > Some(moment)
         })
@@ -119,7 +134,7 @@ impl PartSenders {
     /// The parts' progress, with ages at `now`.
     pub(crate) fn reports(&self, now: Duration) -> Vec<PartReport> {
         let report = |part: &Arc<Mutex<SenderState>>| {
-            let SenderState { name, progress, error } = &*part.lock();
+            let SenderState { name, progress, error, .. } = &*part.lock();
             PartReport {
                 name: (*name).to_owned(),
                 loss_ms: progress.complete_at.map(|at| millis(now.saturating_sub(at))),
@@ -128,7 +143,7 @@ impl PartSenders {
                 error: error.clone(),
             }
         };
-        self.parts.iter().map(report).collect()
+        self.calls.parts.iter().map(report).collect()
     }
 }
 
@@ -168,6 +183,15 @@ async fn send(
 }
 
 impl SenderState {
+    fn new(part: &dyn SitePart) -> Self {
+        Self {
+            name: part.name(),
+            leaves_stale_data: part.leaves_stale_data(),
+            progress: SendProgress::default(),
+            error: None,
+        }
+    }
+
     fn note(&mut self, outcome: Result<SendProgress, String>) {
         match outcome {
             Ok(SendProgress { complete_at, missing, copying, .. }) => {

@@ -30,6 +30,7 @@ struct NumberPart {
     /// The copy and the number that the standby has.
     sent: Mutex<Option<(u64, u64)>>,
     is_stuck: AtomicBool,
+    missing: Mutex<Vec<Shortfall>>,
 }
 
 #[async_trait::async_trait]
@@ -53,7 +54,11 @@ impl SitePart for NumberPart {
             link.call_json::<()>(self.name(), "set", &number).await?;
             *self.sent.lock() = Some((site.copy, number));
         }
-        Ok(SendProgress { complete_at, ..SendProgress::default() })
+        Ok(SendProgress {
+            complete_at,
+            missing: self.missing.lock().clone(),
+            ..SendProgress::default()
+        })
     }
 
     async fn receive(&self, _: &SiteRecord, _: &str, body: Bytes) -> Result<Bytes, PartError> {
@@ -69,6 +74,38 @@ impl SitePart for NumberPart {
     async fn contents(&self) -> Result<Vec<String>, PartError> {
         let is_used = self.number.load(Ordering::SeqCst) != 0;
         Ok(Vec::from_iter(is_used.then(|| "a number".to_owned())))
+    }
+}
+
+/// Has no data, and notes what it learns of the other parts.
+#[derive(Default)]
+struct WatchingPart(Mutex<OtherParts>);
+
+#[async_trait::async_trait]
+impl SitePart for WatchingPart {
+    fn name(&self) -> &'static str {
+        "watching"
+    }
+
+    async fn set_mode(&self, _: PartMode, _: &SiteRecord) -> Result<(), PartError> {
+        Ok(())
+    }
+
+    async fn send(&self, link: &SiteLink, _: &SiteRecord) -> Result<SendProgress, PartError> {
+        *self.0.lock() = link.other_parts(self.name());
+        Ok(SendProgress::default())
+    }
+
+    async fn receive(&self, _: &SiteRecord, _: &str, body: Bytes) -> Result<Bytes, PartError> {
+        Ok(body)
+    }
+
+    async fn left_behind(&self) -> Result<Vec<Shortfall>, PartError> {
+        Ok(Vec::new())
+    }
+
+    async fn contents(&self) -> Result<Vec<String>, PartError> {
+        Ok(Vec::new())
     }
 }
 
@@ -129,6 +166,8 @@ struct TestSite {
     writer: BatchIds,
     keychain: Keychain,
     part: Arc<NumberPart>,
+    /// Those of the next start.
+    parts: Vec<Arc<dyn SitePart>>,
     audit: Arc<AuditLog>,
     workers: Option<Arc<Workers>>,
 }
@@ -171,12 +210,24 @@ impl World {
             number: AtomicU64::new(0),
             sent: Mutex::default(),
             is_stuck: AtomicBool::new(false),
+            missing: Mutex::default(),
         });
         let cluster = ClusterId::new(self.runtime.entropy.u128());
         let world = self.clone();
         let audit = Arc::default();
-        let mut site =
-            TestSite { world, url, cluster, kv, writer, keychain, part, audit, workers: None };
+        let parts: Vec<Arc<dyn SitePart>> = vec![part.clone()];
+        let mut site = TestSite {
+            world,
+            url,
+            cluster,
+            kv,
+            writer,
+            keychain,
+            part,
+            parts,
+            audit,
+            workers: None,
+        };
         site.set_format(4).await;
         site.start().await;
         site
@@ -236,7 +287,7 @@ impl TestSite {
             cluster: self.cluster,
             own_url: Some(self.url.to_owned()),
             has_peers: false,
-            parts: vec![self.part.clone()],
+            parts: self.parts.clone(),
             transport: self.world.network.clone(),
             wake: Box::new(move || drop(woken.upgrade().map(|it| it.run_now(SiteWorker::NAME)))),
         });
@@ -485,5 +536,37 @@ fn an_idle_pair_commits_once_a_minute() {
         for (site, before) in [a, b].into_iter().zip(before) {
             assert!(site.kv.revision().await.unwrap().0 <= before.0 + 1);
         }
+    });
+}
+
+#[test]
+fn a_part_learns_how_far_the_others_have_come() {
+    simulate(async |world| {
+        let [mut a, mut b] = [world.site(A).await, world.site(B).await];
+        let watching = Arc::new(WatchingPart::default());
+        for site in [&mut a, &mut b] {
+            site.kill();
+            site.parts.push(watching.clone());
+            site.start().await;
+        }
+        a.add(B).await.unwrap();
+        world.pass(5).await;
+        a.part.is_stuck.store(true, Ordering::SeqCst);
+        let stuck_at = Some(world.runtime.clock.monotonic());
+        world.pass(5).await;
+        let seen = *watching.0.lock();
+        assert!(seen.complete_at.is_some() && seen.complete_at <= stuck_at, "{seen:?}");
+        assert!(!seen.has_stale_data);
+
+        a.part.missing.lock().push(Shortfall {
+            what: "digits".to_owned(),
+            place: "the number".to_owned(),
+            count: None,
+            cause: "damage".to_owned(),
+        });
+        a.part.is_stuck.store(false, Ordering::SeqCst);
+        world.pass(5).await;
+        let seen = *watching.0.lock();
+        assert!(seen.complete_at > stuck_at && seen.has_stale_data, "{seen:?}");
     });
 }

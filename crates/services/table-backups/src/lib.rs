@@ -16,6 +16,7 @@ mod export;
 mod import;
 mod job;
 mod json_rows;
+mod kept;
 mod manifest;
 mod requests;
 mod segment;
@@ -37,6 +38,7 @@ use tenancy::Gate;
 
 pub use archiver::{LogArchiver, LoggedTable};
 pub use error::BackupError;
+pub use kept::{KeptBackup, KeptBackups};
 pub use requests::{ExportOrder, ImportOrder, RestoreSource, RestoreTarget};
 pub use transfer::{
     BucketFolder, ExportEncryption, ImportFormat, Transfer, TransferFailure, TransferKind,

@@ -455,7 +455,7 @@ impl TableBackups {
             .await?
             .into_iter()
             .map(|(transfer, _)| transfer)
-            .filter(|it| !it.is_deleted())
+            .filter(Transfer::is_shown)
             .collect())
     }
 
@@ -466,7 +466,7 @@ impl TableBackups {
         id: &str,
     ) -> Result<(Transfer, Revision), BackupError> {
         let is_it = |(it, _): &(Transfer, _)| {
-            it.table.name == table.name && it.noun() == noun && !it.is_deleted()
+            it.table.name == table.name && it.noun() == noun && it.is_shown()
         };
         self.read(table.owner, id).await?.filter(is_it).ok_or(BackupError::NotFound)
     }

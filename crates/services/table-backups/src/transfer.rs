@@ -46,6 +46,9 @@ pub struct Transfer {
     /// The encryption of an export's files. Release 0.3 stored none.
     #[serde(default)]
     pub(crate) encryption: ExportEncryption,
+    /// Format 4: the time at which a standby hid it from clients, because its tenant was deleted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) kept_at_ms: Option<UnixMillis>,
     pub(crate) stage: TransferStage,
     /// The number of its files.
     pub(crate) files: u64,
@@ -212,6 +215,7 @@ impl Transfer {
             author: None,
             table_bytes: None,
             encryption: ExportEncryption::default(),
+            kept_at_ms: None,
             stage,
             files: 0,
         }
@@ -259,6 +263,11 @@ impl Transfer {
 
     pub(crate) fn is_deleted(&self) -> bool {
         matches!(self.kind, TransferKind::Backup { is_deleted: true, .. })
+    }
+
+    /// Whether requests find it.
+    pub(crate) fn is_shown(&self) -> bool {
+        !self.is_deleted() && self.kept_at_ms.is_none()
     }
 
     /// The batch that stores it, if its record is still as it was `read`. A deleted one ends with its files.
@@ -338,7 +347,7 @@ impl TableBackups {
             && let Some(entry) = cursor.next().await?
         {
             let transfer: Transfer = control::decode(&entry.key, &entry.value)?;
-            if transfer.id.as_str() > after && !transfer.is_deleted() && is_wanted(&transfer) {
+            if transfer.id.as_str() > after && transfer.is_shown() && is_wanted(&transfer) {
                 found.push(transfer);
             }
         }
@@ -360,6 +369,7 @@ impl TableBackups {
         for entry in recent.entries {
             let transfer: Transfer = control::decode(&entry.key, &entry.value)?;
             if matches!(&transfer.kind, TransferKind::Restore { target, .. } if target.name == *name)
+                && transfer.is_shown()
             {
                 return Ok(Some(transfer));
             }

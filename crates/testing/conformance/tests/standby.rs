@@ -71,6 +71,12 @@ fn the_standby_keeps_what_was_deleted_or_is_never_sent() {
 }
 
 #[test]
+fn a_new_tenant_gets_the_data_of_its_number_only_from_an_operator() {
+    soak::needs!(Python);
+    tell(&["reused_number"]);
+}
+
+#[test]
 fn a_switchover_waits_until_the_bytes_of_lost_drives_are_back() {
     soak::needs!(Python);
     conformance::run_model("suites.standby.lost_drives", &[]);

@@ -6,6 +6,9 @@
 //! * `/site-tenants/changed/{account or cluster}`, which the sender deletes once the standby has that owner's records. So
 //!   the log has at most one entry for each tenant, however long the standby is away.
 //! * `/site-tenants/last/change`, whose revision in a snapshot names the state of all these records.
+//!
+//! The deletion of a tenant also leaves `/site-tenants/deleted/{account}`, until this site stops leading. The standby may
+//! still get that tenant's tables, even if it never gets its record.
 
 use std::fmt;
 
@@ -19,6 +22,7 @@ use crate::{account, damaged};
 
 const CHANGED: &str = "changed";
 const CLUSTER: &str = "cluster";
+const DELETED: &str = "deleted";
 
 /// Whose a followed record is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -66,6 +70,37 @@ pub async fn admit_change(
     owner: RecordOwner,
 ) -> Result<(), KvError> {
     admit_change_at(&SiteReading::read(kv).await?, batch, owner)
+}
+
+/// [`admit_change`] for the batch that deletes a tenant.
+#[runtime::boxed]
+pub(crate) async fn admit_deletion(
+    kv: &dyn Kv,
+    batch: &mut Batch,
+    tenant: AccountId,
+) -> Result<(), KvError> {
+    let site = SiteReading::read(kv).await?;
+    admit_change_at(&site, batch, RecordOwner::Tenant(tenant))?;
+    if site.record().is_some() {
+        batch.put(deletion_key(tenant)?, control::encode(&ChangeMark { v: FORMAT_VERSION })?);
+    }
+    Ok(())
+}
+
+/// The record that says that this primary has deleted a tenant with this number.
+///
+/// # Errors
+/// None in practice: the key is valid.
+pub fn deletion_key(tenant: AccountId) -> Result<Key, KvError> {
+    Ok(SITE_TENANTS.key(&[&DELETED, &tenant])?)
+}
+
+/// The range of all [`deletion_key`]s.
+///
+/// # Errors
+/// None in practice: the key is valid.
+pub fn deletions() -> Result<KeyRange, KvError> {
+    Ok(KeyRange::prefix(&SITE_TENANTS.prefix(&[&DELETED])?))
 }
 
 /// [`admit_change`] for a caller that has read `/site`.

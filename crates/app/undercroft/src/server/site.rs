@@ -39,6 +39,10 @@ pub(super) fn local_site(start: &Start<'_>, handles: SiteHandles<'_>) -> anyhow:
     let SiteHandles { secrets, gate, engine, tables, events, workers, own_url } = handles;
     let id = cluster.record.id.parse().context("the cluster's id is damaged")?;
     let kv = cluster.kv.clone();
+    let mut parts: Vec<Arc<dyn SitePart>> = vec![
+        Arc::new(BucketsPart::new(engine.clone(), kv.clone(), runtime.clone())),
+        Arc::new(TablesPart::new(tables, kv.clone(), runtime.clone(), secrets.writer.clone())),
+    ];
     let tenants = TenantsPart::new(TenantsConfig {
         kv: kv.clone(),
         runtime: runtime.clone(),
@@ -48,12 +52,9 @@ pub(super) fn local_site(start: &Start<'_>, handles: SiteHandles<'_>) -> anyhow:
         events: events.clone(),
         cluster: id,
         first_root: cluster.root_account(),
+        data_parts: parts.clone(),
     });
-    let parts: Vec<Arc<dyn SitePart>> = vec![
-        Arc::new(tenants),
-        Arc::new(BucketsPart::new(engine.clone(), kv.clone(), runtime.clone())),
-        Arc::new(TablesPart::new(tables, kv.clone(), runtime.clone())),
-    ];
+    parts.insert(0, Arc::new(tenants));
     // The workers own the site's worker, and so this handle.
     let workers = Arc::downgrade(workers);
     Ok(LocalSite::new(SiteConfig {

@@ -71,11 +71,11 @@ pub struct RejoinSite;
 #[derive(Debug, Serialize, Deserialize)]
 pub struct RemoveSite;
 
-/// Lists the buckets, tables and queues that this site has set aside.
+/// Lists the buckets, tables, backups and queues that this site has set aside.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ListKept;
 
-/// Gives a bucket, table or queue that was set aside back to its tenant.
+/// Gives a bucket, table, backup or queue that was set aside to the tenant that has its account number.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct RecoverKept {
     /// Its id in the list, or its former name if only one has that.
@@ -84,7 +84,7 @@ pub struct RecoverKept {
     pub name: Option<String>,
 }
 
-/// Deletes a bucket, table or queue that was set aside.
+/// Deletes a bucket, table, backup or queue that was set aside.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct DiscardKept {
     /// Its id in the list, or its former name if only one has that.

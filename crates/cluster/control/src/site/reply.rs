@@ -89,12 +89,12 @@ pub struct KeptList {
     pub kept: Vec<KeptInfo>,
 }
 
-/// A bucket, table or queue that was set aside.
+/// A bucket, table, backup or queue that was set aside.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct KeptInfo {
     /// Its name for `site recover` and `site discard`.
     pub id: String,
-    /// `bucket`, `table` or `queue`.
+    /// `bucket`, `table`, `backup` or `queue`.
     pub kind: String,
     /// The name that it had.
     pub name: String,

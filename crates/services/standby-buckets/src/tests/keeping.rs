@@ -4,11 +4,11 @@ use objects::*;
 use runtime::Clock as _;
 use standby::{KeptCause, SitePart as _};
 use tenancy::action::{GetBucketPolicy, PutObjectLegalHold};
-use types::{ErrorKind, UnixMillis};
+use types::{AccountId, ErrorKind, UnixMillis};
 
 use super::line::Weather;
 use super::pair::Pair;
-use super::site::{HOUR, INLINE, LARGE, SMALL, Site, content};
+use super::site::{HOUR, INLINE, LARGE, SMALL, Site, account, content, name};
 use crate::wire;
 
 async fn has_policy(site: &Site, bucket: &str) -> bool {
@@ -198,4 +198,34 @@ async fn a_promotion_gives_up_the_transfers_under_way() {
     pair.primary.part.expire_kept(&pair.primary.record).await.expect("a sweep");
     let counts = pair.primary.collect_and_check().await;
     assert_eq!((counts.objects, counts.uploads, counts.blobs), (0, 0, 0));
+}
+
+#[tokio::test]
+async fn a_recovered_bucket_of_a_deleted_tenant_stays_hidden_until_it_is_recovered_again() {
+    let is_found = async |site: &Site, bucket: &str| {
+        let found = tenancy::directory::find(&*site.kv, &name(bucket)).await.expect("an answer");
+        found.is_some()
+    };
+    let mut pair = Pair::new().await;
+    pair.primary.create("photos", BucketSetup::default()).await;
+    pair.primary.put("photos", "key", &content(INLINE, 1)).await;
+    pair.catch_up().await;
+    pair.primary.destroy("photos").await;
+    pair.primary.create("following", BucketSetup::default()).await;
+    pair.catch_up().await;
+    let Site { part, record, .. } = &pair.standby;
+    part.recover(&pair.only_kept().await, "found").await.expect("a recovery");
+    let other = AccountId::new(7).expect("an account");
+    part.hide_leftovers(record, other).await.expect("hidden");
+    assert!(is_found(&pair.standby, "found").await);
+    part.hide_leftovers(record, account()).await.expect("hidden");
+    assert!(!is_found(&pair.standby, "found").await);
+    pair.assert_equal().await;
+
+    pair.expire_after(30 * 24 * HOUR).await;
+    let kept = pair.only_kept().await;
+    pair.switch_over().await;
+    assert!(!is_found(&pair.primary, "found").await);
+    pair.primary.part.recover(&kept, "found").await.expect("a recovery");
+    assert_eq!(pair.primary.get("found", "key").await, Some(content(INLINE, 1)));
 }

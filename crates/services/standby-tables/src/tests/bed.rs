@@ -43,7 +43,7 @@ pub(super) struct Site {
     pub(super) record: SiteRecord,
     pub(super) runtime: Runtime,
     keyring: Keyring,
-    writer: BatchIds,
+    pub(super) writer: BatchIds,
 }
 
 pub(super) fn account() -> AccountId {
@@ -136,7 +136,12 @@ impl Site {
             writer: writer.clone(),
             keychain: keychain.clone(),
         });
-        let part = Arc::new(TablesPart::new(Some(engine.clone()), kv.clone(), runtime.clone()));
+        let part = Arc::new(TablesPart::new(
+            Some(engine.clone()),
+            kv.clone(),
+            runtime.clone(),
+            writer.clone(),
+        ));
         let record = SiteRecord {
             v: 1,
             pair: "01".to_owned(),
@@ -173,8 +178,12 @@ impl Site {
 
     /// Forgets what the sender remembers, as a new leader does.
     pub(super) fn restart(&mut self) {
-        let part =
-            TablesPart::new(Some(self.engine.clone()), self.kv.clone(), self.runtime.clone());
+        let part = TablesPart::new(
+            Some(self.engine.clone()),
+            self.kv.clone(),
+            self.runtime.clone(),
+            self.writer.clone(),
+        );
         self.part = Arc::new(part);
     }
 

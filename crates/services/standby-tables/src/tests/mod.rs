@@ -343,7 +343,8 @@ async fn an_item_that_is_damaged_at_the_primary_is_reported_and_its_good_copy_ke
 #[tokio::test]
 async fn a_standby_that_serves_no_tables_lacks_all_of_them() {
     let mut pair = Pair::apart([Plain, Plain], 1).await;
-    let part = crate::TablesPart::new(None, pair.standby.kv.clone(), pair.standby.runtime.clone());
+    let Site { kv, runtime, writer, .. } = &pair.standby;
+    let part = crate::TablesPart::new(None, kv.clone(), runtime.clone(), writer.clone());
     pair.standby.part = std::sync::Arc::new(part);
     pair.add().await;
     let progress = pair.step().await.expect("sent");

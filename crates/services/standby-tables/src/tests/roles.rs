@@ -5,11 +5,11 @@ use standby::{Kept, KeptCause, PartMode, SitePart as _};
 use tables::engine::TransactWrite;
 use tables::settings::Settings;
 use tables::{CreateError, DeleteError, Failure, TransactError, UpdateTableError, WriteError};
-use types::ErrorKind;
+use types::{AccountId, ErrorKind};
 
 use super::LOG;
 use super::bed::Store::{Plain, Sliced};
-use super::bed::{Pair, Site, item, may, new_index, row, rows, spec, text};
+use super::bed::{Pair, Site, account, item, may, new_index, row, rows, spec, text};
 
 async fn kept(site: &Site) -> Vec<Kept> {
     let mut kept = site.part.kept().await.expect("listed");
@@ -244,4 +244,29 @@ async fn a_table_that_a_standby_recovered_becomes_ordinary_when_the_site_takes_w
         assert!(kept(&pair.primary).await.is_empty() && kept(&pair.standby).await.is_empty());
         pair.check().await;
     }
+}
+
+#[tokio::test]
+async fn a_recovered_table_of_a_deleted_tenant_stays_hidden_until_it_is_recovered_again() {
+    let mut pair = Pair::new([Plain, Sliced]).await;
+    pair.primary.create("music", None).await;
+    pair.primary.put("music", row("a", 1)).await;
+    pair.settle().await;
+    pair.primary.engine.delete_table(may("music")).await.expect("deleted");
+    pair.settle().await;
+    let Site { part, record, .. } = &pair.standby;
+    part.recover(&kept(&pair.standby).await[0], "found").await.expect("recovered");
+    let other = AccountId::new(7).expect("an account");
+    part.hide_leftovers(record, other).await.expect("hidden");
+    assert_eq!(pair.standby.names().await, ["found"]);
+    part.hide_leftovers(record, account()).await.expect("hidden");
+    assert_eq!(pair.standby.rows("found").await, None);
+
+    pair.primary.create("books", None).await;
+    pair.switch_over().await;
+    assert_eq!(pair.primary.names().await, ["books"]);
+    assert_eq!(kept_names(&pair.primary).await, ["music Unsent"]);
+    pair.primary.part.recover(&kept(&pair.primary).await[0], "music").await.expect("recovered");
+    assert_eq!(pair.primary.rows("music").await, Some(rows([row("a", 1)])));
+    pair.check().await;
 }

@@ -1,7 +1,8 @@
 //! Two sites in memory, each with its own keyring and root account, and a line that records its calls.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use events::Events;
@@ -18,13 +19,16 @@ use parking_lot::Mutex;
 use runtime::disk::RealDisk;
 use runtime::{Runtime, SimClock, SimEntropy};
 use serde_json::json;
-use standby::{LinkError, PartCalls, PartMode, SendProgress, SiteLink, SitePart};
+use standby::{
+    LinkError, OtherParts, PartCalls, PartError, PartMode, SendProgress, Shortfall, SiteLink,
+    SitePart,
+};
 use tenancy::access_keys::{AccessKeys, NewKey};
 use tenancy::account::{self, Tenant};
 use tenancy::action::ListAllMyBuckets;
 use tenancy::site::{self, SiteRecord};
 use tenancy::{AccessKey, CredentialKind, Credentials, Gate, Keychain, RequestContext, Secret};
-use types::{AccessKeyId, AccountId, BatchId, ClusterId, SessionId, UnixMillis, limits};
+use types::{AccessKeyId, AccountId, BatchId, ClusterId, ErrorKind, SessionId, UnixMillis, limits};
 
 use crate::{TenantsConfig, TenantsPart};
 
@@ -51,11 +55,55 @@ impl Interposer for SmallStore {
     }
 }
 
+/// Stands for the buckets and tables of a site.
+#[derive(Default)]
+pub(super) struct DataPart {
+    /// The tenants that have something which only this site has, such as a backup, and which their clients find.
+    pub(super) shown: Mutex<Vec<AccountId>>,
+    pub(super) is_broken: AtomicBool,
+}
+
+#[async_trait::async_trait]
+impl SitePart for DataPart {
+    fn name(&self) -> &'static str {
+        "data"
+    }
+
+    async fn set_mode(&self, _: PartMode, _: &SiteRecord) -> Result<(), PartError> {
+        unreachable!("only the pair sets modes")
+    }
+
+    async fn send(&self, _: &SiteLink, _: &SiteRecord) -> Result<SendProgress, PartError> {
+        unreachable!("only the pair sends")
+    }
+
+    async fn receive(&self, _: &SiteRecord, _: &str, _: Bytes) -> Result<Bytes, PartError> {
+        unreachable!("only the pair calls")
+    }
+
+    async fn left_behind(&self) -> Result<Vec<Shortfall>, PartError> {
+        Ok(Vec::new())
+    }
+
+    async fn contents(&self) -> Result<Vec<String>, PartError> {
+        Ok(Vec::new())
+    }
+
+    async fn hide_leftovers(&self, _: &SiteRecord, account: AccountId) -> Result<(), PartError> {
+        if self.is_broken.load(Ordering::Relaxed) {
+            return Err(PartError::new(ErrorKind::Unavailable, "broken"));
+        }
+        self.shown.lock().retain(|owner| *owner != account);
+        Ok(())
+    }
+}
+
 pub(super) struct Site {
     number: u64,
     pub(super) store: Arc<SmallStore>,
     pub(super) clock: Arc<SimClock>,
     pub(super) part: TenantsPart,
+    pub(super) data: Arc<DataPart>,
     pub(super) gate: Gate,
     pub(super) iam: Iam,
 }
@@ -123,6 +171,7 @@ impl Site {
             access_keys.clone(),
         );
         let cluster = ClusterId::new(number.into());
+        let data = Arc::new(DataPart::default());
         let config = TenantsConfig {
             kv,
             runtime,
@@ -132,8 +181,9 @@ impl Site {
             events,
             cluster,
             first_root,
+            data_parts: vec![data.clone()],
         };
-        let site = Self { number, store, clock, part: TenantsPart::new(config), gate, iam };
+        let site = Self { number, store, clock, part: TenantsPart::new(config), data, gate, iam };
         site.put("/version", r#"{"v":1,"uses":4}"#).await;
         Arc::new(site)
     }
@@ -237,6 +287,8 @@ impl Site {
 pub(super) struct Line {
     to: Arc<Site>,
     pub(super) calls: Mutex<Vec<(String, Bytes)>>,
+    /// At first the buckets and tables never lag.
+    pub(super) others: Mutex<OtherParts>,
 }
 
 #[async_trait::async_trait]
@@ -244,6 +296,10 @@ impl PartCalls for Line {
     async fn call(&self, _: &str, name: &str, body: Bytes) -> Result<Bytes, LinkError> {
         self.calls.lock().push((name.to_owned(), body.clone()));
         self.to.part.receive(&self.to.record().await, name, body).await.map_err(LinkError::Part)
+    }
+
+    fn other_parts(&self, _: &str) -> OtherParts {
+        *self.others.lock()
     }
 }
 
@@ -266,7 +322,9 @@ impl Pair {
         standby.set_mode(PartMode::Following).await;
         primary.set_role("primary", &standby, epoch).await;
         primary.set_mode(PartMode::Leading).await;
-        let line = Arc::new(Line { to: standby.clone(), calls: Mutex::default() });
+        let others = OtherParts { complete_at: Some(Duration::MAX), has_stale_data: false };
+        let line =
+            Arc::new(Line { to: standby.clone(), calls: Mutex::default(), others: others.into() });
         Self { primary, standby, line }
     }
 
@@ -286,15 +344,12 @@ impl Pair {
         self.primary.part.send(&link, &self.primary.record().await).await.unwrap()
     }
 
-    /// Sends until a step has nothing more to do.
+    /// Sends until a step has nothing more to do, and claims the present.
     pub(super) async fn settle(&self) -> SendProgress {
         for _ in 0..20 {
             let progress = self.step().await;
-            if !progress.has_more {
-                assert_eq!(
-                    progress.complete_at,
-                    Some(self.primary.handles().runtime.clock.monotonic())
-                );
+            let now = self.primary.handles().runtime.clock.monotonic();
+            if !progress.has_more && progress.complete_at == Some(now) {
                 return progress;
             }
         }

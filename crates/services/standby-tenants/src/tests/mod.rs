@@ -2,6 +2,7 @@
 
 mod bed;
 mod queues;
+mod waits;
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

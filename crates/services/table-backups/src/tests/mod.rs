@@ -1,6 +1,7 @@
 //! Transfers that meet a crash, a conflict, a panic or the end of their caller's key.
 
 mod bed;
+mod kept;
 mod lost_spans;
 
 use std::sync::atomic::Ordering;

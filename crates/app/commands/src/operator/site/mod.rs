@@ -50,11 +50,11 @@ pub enum SiteCommand {
     ///
     /// Run it at both sites. Each then takes writes by itself.
     Remove(AskingArgs),
-    /// List the buckets, tables and queues that this site has set aside.
+    /// List the buckets, tables, backups and queues that this site has set aside.
     Kept(CallArgs),
-    /// Give a kept bucket, table or queue back to its tenant.
+    /// Give a kept bucket, table, backup or queue to the tenant that has its account number.
     Recover(RecoverKeptArgs),
-    /// Delete a kept bucket, table or queue.
+    /// Delete a kept bucket, table, backup or queue.
     Discard(DiscardArgs),
 }
 

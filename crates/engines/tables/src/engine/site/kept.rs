@@ -6,7 +6,7 @@ use std::time::Duration;
 use kv::control::{self, FORMAT_VERSION};
 use kv::{Batch, Cursor, Guard, KeyRange, Write};
 use tenancy::TableRef;
-use types::{Revision, TableId, TableName, UnixMillis};
+use types::{AccountId, Revision, TableId, TableName, UnixMillis};
 
 use super::SiteTables;
 use super::copy::hidden_name;
@@ -119,6 +119,41 @@ impl SiteTables {
         session.commit(batch, next).await
     }
 
+    /// Hides the tables of `account` again that were recovered while the site took no writes.
+    ///
+    /// # Errors
+    /// [`SiteError`].
+    #[runtime::boxed]
+    pub async fn hide_recovered(&self, account: AccountId) -> Result<(), SiteError> {
+        let mut shown = self.kept().await?;
+        shown.retain(|kept| kept.account == account && kept.is_shown);
+        for kept in shown {
+            kv::transact(self.runtime(), || async {
+                match self.try_hide(kept.id).await {
+                    Err(SiteError::Superseded) => Ok(None),
+                    Err(SiteError::NotKept) => Ok(Some(())),
+                    hidden => hidden.map(|is_committed| is_committed.then_some(())),
+                }
+            })
+            .await?;
+        }
+        Ok(())
+    }
+
+    async fn try_hide(&self, id: TableId) -> Result<bool, SiteError> {
+        let mut session = Session::open(self.inner()).await?;
+        let found = self.find_kept(id).await?;
+        if !found.kept.is_shown {
+            return Ok(true);
+        }
+        let mut renaming = Renaming::default();
+        self.hide(&mut renaming, &found.stored).await?;
+        let mut batch = renaming.into_batch();
+        batch.use_reserve();
+        let next = session.state.clone();
+        session.commit(batch, next).await
+    }
+
     /// Deletes a kept table.
     ///
     /// # Errors
@@ -194,7 +229,7 @@ impl SiteTables {
         self.store_hidden(renaming, stored, kept).await
     }
 
-    /// Hides a recovered table again, because the primary has a table of its name. An operator wanted it, so it does not expire.
+    /// Hides a recovered table again, as when the primary has a table of its name. An operator wanted it, so it does not expire.
     pub(super) async fn hide(
         &self,
         renaming: &mut Renaming,

@@ -310,9 +310,60 @@ def things_that_stay(pair: Pair) -> None:
     assert "monday" in str(pair.primary.ask("snapshot", "list", "staying"))
 
 
+def reused_number(pair: Pair) -> None:
+    """A tenant leaves a backup and a recovered bucket at the standby, and a new one takes its number."""
+    number = "111111111111"
+    pair.found()
+    pair.primary.ask("tenant", "create", number)
+    key = pair.primary.new_key("--tenant", number)
+    former = Client(pair.primary, key)
+    former.s3("PUT", "salaries")
+    former.s3("PUT", "salaries/ada", b"secret")
+    keys = [{"AttributeName": "k", "KeyType": "HASH"}]
+    attributes = [{"AttributeName": "k", "AttributeType": "S"}]
+    former.tables("CreateTable", TableName="staff", KeySchema=keys, AttributeDefinitions=attributes, BillingMode="PAY_PER_REQUEST")
+    former.tables("CreateBackup", TableName="staff", BackupName="monday")
+    eventually(lambda: expect("AVAILABLE" in str(former.tables("ListBackups")), "the backup is not complete"))
+    pair.add()
+    pair.catch_up()
+    pair.switch_over()
+
+    former = Client(pair.primary, key)
+    former.s3("DELETE", "salaries/ada")
+    former.s3("DELETE", "salaries")
+    former.tables("DeleteTable", TableName="staff")
+    pair.catch_up()
+    pair.standby.ask("site", "recover", "salaries")
+    pair.primary.ask("key", "delete", key.key_id)
+    pair.primary.ask("tenant", "delete", number)
+    pair.primary.ask("tenant", "create", number)
+    successor = Client(pair.standby, pair.primary.new_key("--tenant", number))
+    pair.switch_over()
+
+    def found() -> list[str]:
+        backups = successor.tables("ListBackups")["BackupSummaries"]
+        return texts(successor.s3("GET", ""), "Name") + [it["BackupName"] for it in backups]
+
+    assert found() == [], found()
+    for name in ("salaries", "monday"):
+        pair.primary.ask("site", "recover", name)
+    assert found() == ["salaries", "monday"], found()
+    assert successor.s3("GET", "salaries/ada").body == b"secret"
+
+
 STORIES: dict[str, Callable[[Pair], None]] = {
     story.__name__: story
-    for story in (wrong_pairings, configured_keys, foreign_primaries, restored_sites, rolled_back_primary, ailing_standby, deletions, things_that_stay)
+    for story in (
+        wrong_pairings,
+        configured_keys,
+        foreign_primaries,
+        restored_sites,
+        rolled_back_primary,
+        ailing_standby,
+        deletions,
+        things_that_stay,
+        reused_number,
+    )
 }
 
 if __name__ == "__main__":
