@@ -139,8 +139,18 @@ async fn watchers_see_what_a_group_changed_in_between() {
     revisions.sort();
     let (_, writes) = bench.store.shared.front.figures();
     assert!(writes < 60, "{writes} transactions for 100 batches: they were not grouped");
-    let removals_of_nothing = 10;
-    let seen = events(&mut watcher, 100 - removals_of_nothing).await;
+    // A removal of nothing has no event, so only a last write tells where the events end.
+    let last = bench.must(add(&counter)).await;
+    revisions.push(last);
+    let mut seen = Vec::new();
+    while seen.last().is_none_or(|event: &Event| event.revision < last) {
+        seen.extend(events(&mut watcher, 1).await);
+    }
+    assert_eq!(
+        seen.iter().filter(|event| event.value.is_some()).count(),
+        91,
+        "one for each addition"
+    );
     assert!(seen.windows(2).all(|pair| pair[0].revision < pair[1].revision));
     assert!(seen.iter().all(|event| revisions.contains(&event.revision)));
     let mut value = 0;
