@@ -1,23 +1,63 @@
 //! Loopback ports for servers that must know their port before they start, or keep it over a restart.
+//!
+//! Such a port looks free until its server listens. So a test program claims whole blocks of ports, by binding a name
+//! that the kernel gives to one process at a time and releases when that ends.
 
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::ops::Range;
+use std::os::linux::net::SocketAddrExt as _;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::sync::{Mutex, PoisonError};
 
-/// A port that is free for TCP and UDP. It is below 32768, so the system gives it to no connection and to no listener on port 0.
+const FIRST_PORT: u16 = 10_000;
+const PORTS_PER_BLOCK: u16 = 100;
+const BLOCKS: u16 = 200;
+
+/// The ports that belong to one process.
+struct Claims {
+    names: Vec<UnixDatagram>,
+    unused: Range<u16>,
+}
+
+impl Claims {
+    const NONE: Self = Self { names: Vec::new(), unused: 0..0 };
+
+    fn free_port(&mut self) -> u16 {
+        loop {
+            if let Some(port) = self.unused.find(|port| is_free(*port)) {
+                return port;
+            }
+            self.claim_block();
+        }
+    }
+
+    fn claim_block(&mut self) {
+        // Programs that run one after the other begin with different blocks, because a port may linger.
+        let start = (std::process::id() % u32::from(BLOCKS)) as u16;
+        for block in (start..BLOCKS).chain(0..start) {
+            let first = FIRST_PORT + block * PORTS_PER_BLOCK;
+            let name = SocketAddr::from_abstract_name(format!("undercroft-test-ports-{first}"));
+            if let Ok(bound) = name.and_then(|name| UnixDatagram::bind_addr(&name)) {
+                self.names.push(bound);
+                self.unused = first..first + PORTS_PER_BLOCK;
+                return;
+            }
+        }
+        panic!("test programs have claimed all ports");
+    }
+}
+
+fn is_free(port: u16) -> bool {
+    let address = (Ipv4Addr::LOCALHOST, port);
+    TcpListener::bind(address).is_ok() && UdpSocket::bind(address).is_ok()
+}
+
+/// A port that is free for TCP and UDP, and that no other test gets. It is below 32768, so the system gives it to no
+/// connection and to no listener on port 0.
 ///
 /// # Panics
 /// When no port is free.
 pub fn free_port() -> u16 {
-    const FIRST: u32 = 10_000;
-    const COUNT: u32 = 20_000;
-    static TRIED: AtomicU32 = AtomicU32::new(0);
-    let port = |_| {
-        let tried = TRIED.fetch_add(1, Ordering::Relaxed);
-        let port = FIRST + (std::process::id().wrapping_mul(101).wrapping_add(tried)) % COUNT;
-        u16::try_from(port).ok().filter(|port| {
-            let address = (Ipv4Addr::LOCALHOST, *port);
-            TcpListener::bind(address).is_ok() && UdpSocket::bind(address).is_ok()
-        })
-    };
-    (0..COUNT).find_map(port).expect("a port is free")
+    static CLAIMS: Mutex<Claims> = Mutex::new(Claims::NONE);
+    CLAIMS.lock().unwrap_or_else(PoisonError::into_inner).free_port()
 }

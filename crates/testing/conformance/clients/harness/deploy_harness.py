@@ -38,6 +38,7 @@ IMAGE_ENV = {"UNDERCROFT_S3_LISTEN": "0.0.0.0:9000", "UNDERCROFT_TABLES_LISTEN":
 PATIENCE_S = 180
 # Above the ports of the Rust harness, and below those that the kernel picks.
 _ports = iter(random.sample(range(30000, 32768), 2768))
+_claims: list[socket.socket] = []
 
 
 def run(*command: Any, **more: Any) -> subprocess.CompletedProcess[str]:
@@ -109,8 +110,20 @@ def variable(setting: str) -> str:
     return "UNDERCROFT_" + setting.upper().replace("-", "_")
 
 
+def claim(port: int) -> bool:
+    """Keeps other tests off a port until this process ends. It looks free to them while its server does not listen."""
+    name = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+    try:
+        name.bind(f"\0undercroft-test-port-{port}")
+    except OSError:
+        name.close()
+        return False
+    _claims.append(name)
+    return True
+
+
 def free_port() -> int:
-    for port in _ports:
+    for port in filter(claim, _ports):
         with socket.socket() as tcp, socket.socket(type=socket.SOCK_DGRAM) as udp:
             try:
                 tcp.bind(("127.0.0.1", port))
