@@ -81,7 +81,9 @@ pub(super) fn conclude(
         return Ok(());
     }
     // The servers' logs bury the panics, so the summary repeats them.
-    failed.iter().for_each(|failure| eprint!("{}", panics(&failure.output)));
+    for failure in &failed {
+        eprint!("{}{}", panics(&failure.output), exceptions(&failure.output));
+    }
     if let Some(seed) = seed {
         eprintln!("repeat it with: cargo xtask test --soak --seed {seed}");
     }
@@ -97,12 +99,27 @@ fn skips(output: &str) -> impl Iterator<Item = &str> {
 /// The first lines of each panic in the output of a test program.
 fn panics(output: &str) -> String {
     const LINES: usize = 4;
-    const CHARACTERS: usize = 400;
     let lines: Vec<_> = output.lines().collect();
     let starts = (0..lines.len()).filter(|at| lines[*at].contains(" panicked at "));
     let panic = |at: usize| lines[at..].iter().take(LINES).take_while(|line| !line.is_empty());
-    let cut = |line: &&str| line.chars().take(CHARACTERS).chain(['\n']).collect::<String>();
-    starts.flat_map(panic).map(cut).collect()
+    starts.flat_map(panic).map(|line| clipped(line)).collect()
+}
+
+/// The innermost place and the message of each Python traceback. The first lines of its panic show neither.
+fn exceptions(output: &str) -> String {
+    let mut text = String::new();
+    for traceback in output.split("Traceback (most recent call last):\n").skip(1) {
+        let frames = traceback.lines().take_while(|line| line.starts_with(' '));
+        let place = frames.filter(|line| line.starts_with("  File ")).last();
+        let message = traceback.lines().find(|line| !line.starts_with(' '));
+        text.extend(place.into_iter().chain(message).map(clipped));
+    }
+    text
+}
+
+fn clipped(line: &str) -> String {
+    const CHARACTERS: usize = 400;
+    line.chars().take(CHARACTERS).chain(['\n']).collect()
 }
 
 #[cfg(test)]
@@ -127,6 +144,20 @@ mod tests {
         let panic = "thread 'a::b' panicked at a.rs:1:1:\nleft != right\n";
         assert_eq!(panics(&format!("a log line\n{panic}\nanother\n{panic}")), panic.repeat(2));
         assert_eq!(panics("test a::b ... ok\n"), "");
+    }
+
+    #[test]
+    fn the_summary_has_the_place_and_the_message_of_an_exception() {
+        let end =
+            "  File \"b.py\", line 2, in inner\n    fail()\nAssertionError: in vain\na log line\n";
+        let output = format!(
+            "F\nTraceback (most recent call last):\n  File \"a.py\", line 1\n    inner()\n{end}"
+        );
+        assert_eq!(
+            exceptions(&output),
+            "  File \"b.py\", line 2, in inner\nAssertionError: in vain\n"
+        );
+        assert_eq!(exceptions("test a::b ... ok\n"), "");
     }
 
     fn passed(output: String) -> [ProgramOutcome; 1] {
