@@ -453,7 +453,9 @@ pub enum SnapshotError {
     #[error("The usage of this bucket is still being counted after the upgrade. Try again later.")]
     NotCounted,
     /// No snapshot can have this name.
-    #[error("The name of a snapshot has up to 128 printable ASCII characters, not only digits.")]
+    #[error(
+        "A snapshot's name cannot consist only of digits, exceed 128 bytes, or have control characters."
+    )]
     InvalidName,
     /// Another snapshot has this name.
     #[error("The bucket has a snapshot of this name.")]

@@ -8,7 +8,7 @@ use tenancy::Authorized;
 use tenancy::action::{
     CreateBucket, CreateBucketSnapshot, DeleteBucketSnapshot, ListBucketSnapshots,
 };
-use types::BucketId;
+use types::{BucketId, percent};
 use xml::Writer;
 
 use super::listing::owner;
@@ -22,19 +22,33 @@ use crate::headers::only_header;
 use crate::mapping;
 use crate::reply::Reply;
 
-pub(super) async fn create(call: Call) -> ApiResult<Reply> {
-    let text = only_header(&call.headers, SNAPSHOT)?.unwrap_or_default();
-    let name = match text.split_once(';').unwrap_or((text, "name=")) {
-        (flag, name) if flag.trim().eq_ignore_ascii_case("true") => {
-            name.trim().strip_prefix("name=")
+const HEADER_FORMS: &str = "Write `true`, or `true; name=NAME` with a name in ASCII, or \
+    `true; name*=UTF-8''NAME` with any name, percent-encoded.";
+
+/// The name in the header that takes a snapshot, which is empty if there is none. `None` if the header is malformed.
+fn requested_name(header: &str) -> Option<String> {
+    let (flag, parameter) = header.split_once(';').unwrap_or((header, "name="));
+    if !flag.trim().eq_ignore_ascii_case("true") {
+        return None;
+    }
+    match parameter.trim().split_once('=')? {
+        // Clients disagree on the encoding of other bytes in a header.
+        ("name", name) if name.is_ascii() => Some(name.to_owned()),
+        // The form of RFC 8187, without a language.
+        ("name*", value) => {
+            let (charset, name) = value.split_once("''")?;
+            percent::decode(name).filter(|_| charset.eq_ignore_ascii_case("UTF-8"))
         }
         _ => None,
-    };
-    let name = name.ok_or_else(|| {
-        ApiError::argument(SNAPSHOT, clip(text), "Write `true`, or `true; name=NAME`.")
-    })?;
+    }
+}
+
+pub(super) async fn create(call: Call) -> ApiResult<Reply> {
+    let text = only_header(&call.headers, SNAPSHOT)?.unwrap_or_default();
+    let name = requested_name(text)
+        .ok_or_else(|| ApiError::argument(SNAPSHOT, clip(text), HEADER_FORMS))?;
     let proof = call.may_bucket::<CreateBucketSnapshot>().await?;
-    let taken = call.engine().create_snapshot(proof, name).await.map_err(mapping::failure)?;
+    let taken = call.engine().create_snapshot(proof, &name).await.map_err(mapping::failure)?;
     let mut reply = Reply::empty(StatusCode::OK);
     reply.set_amz(VERSION, &taken.id.to_string());
     Ok(reply)
@@ -113,5 +127,29 @@ async fn begin_work(call: &Call, bucket: BucketId, time: Duration) {
         call.engine().finish_snapshot_work(bucket, &call.shared.config.gate, time).await
     {
         tracing::debug!(%bucket, %error, "the work on snapshots is left to its job");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_form_with_a_star_is_decoded() {
+        let cases = [
+            ("true", Some("")),
+            ("TRUE; name=a=b; 50%25", Some("a=b; 50%25")),
+            ("true; name*=UTF-8''Fr%C3%BChling%2050%25", Some("Frühling 50%")),
+            ("true;name*=utf-8''a+b", Some("a+b")),
+            ("true; name=Frühling", None),
+            ("true; name*=Fr%C3%BChling", None),
+            ("true; name*=ISO-8859-1''a", None),
+            ("true; name*=UTF-8''Fr%FChling", None),
+            ("false; name=a", None),
+            ("true; title=a", None),
+        ];
+        for (header, name) in cases {
+            assert_eq!(requested_name(header).as_deref(), name, "{header}");
+        }
     }
 }

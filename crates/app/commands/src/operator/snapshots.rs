@@ -86,7 +86,8 @@ impl Render for BucketSnapshots {
 /// Only a creation answers with one snapshot.
 impl Render for SnapshotInfo {
     fn render(&self, out: &mut String) -> fmt::Result {
-        let named = self.name.as_ref().unwrap_or(&self.id);
+        // A header holds only ASCII.
+        let named = self.name.as_ref().filter(|name| name.is_ascii()).unwrap_or(&self.id);
         writeln!(
             out,
             "Took snapshot {}. Read it with the header `X-Tigris-Snapshot-Version: {named}`.",

@@ -101,6 +101,12 @@ impl ListChange {
     }
 }
 
+/// A number would be taken for an id, and the XML of a listing cannot hold every character.
+fn is_valid_name(name: &str) -> bool {
+    let is_text = |letter: char| !letter.is_control() && !matches!(letter, '\u{fffe}' | '\u{ffff}');
+    name.len() <= NAME_MAX_BYTES && name.chars().all(is_text) && name.parse::<u64>().is_err()
+}
+
 impl Engine {
     /// Takes a snapshot of the bucket's current objects. An empty `name` gives it none.
     ///
@@ -112,8 +118,7 @@ impl Engine {
         proof: Authorized<CreateBucketSnapshot>,
         name: &str,
     ) -> Result<Snapshot, Failure> {
-        let is_printable = name.bytes().all(|byte| (b' '..=b'~').contains(&byte));
-        if name.len() > NAME_MAX_BYTES || !is_printable || name.parse::<u64>().is_ok() {
+        if !is_valid_name(name) {
             return Err(SnapshotError::InvalidName.into());
         }
         self.require_format_3(FEATURE).await?;

@@ -2,6 +2,7 @@
 
 use http::Method;
 use serde_json::{Value, json};
+use types::percent;
 use xml::Element;
 
 use super::listing::ListPage;
@@ -15,9 +16,6 @@ const INVENTORIES: SettingKind = SettingKind("inventory", "ListInventoryConfigur
 const SNAPSHOT: &str = "x-tigris-snapshot";
 const ACTIONS: [&str; 3] =
     ["s3:CreateBucketSnapshot", "s3:DeleteBucketSnapshot", "s3:ListBucketVersions"];
-/// Clients send the name in a header, and disagree on the encoding of all but ASCII there.
-const NAME_RULE: &str = "A name has up to 128 characters: the letters A to Z in either case, digits, spaces and \
-    punctuation. It cannot have letters such as ü or é, or only digits.";
 /// Each snapshot brings its dialogs.
 const PER_PAGE: usize = 10;
 
@@ -43,15 +41,14 @@ fn inventory(config: &Element) -> Value {
 }
 
 pub(super) async fn take(visit: &Visit) -> Outcome {
-    let (store, name) = (BucketStore::of(visit)?, visit.form.text("name").trim());
+    let store = BucketStore::of(visit)?;
+    let name = visit.form.text("name").trim();
+    let name = percent::encode(name, percent::COMPONENT);
     let call = store
         .client
         .bucket(Method::PUT, store.bucket)
-        .header(SNAPSHOT, &format!("true; name={name}"));
-    Box::pin(call.send()).await.map_err(|problem| match &*problem.code {
-        "InvalidArgument" => Problem::invalid(NAME_RULE).at("name"),
-        _ => problem.at("name"),
-    })?;
+        .header(SNAPSHOT, &format!("true; name*=UTF-8''{name}"));
+    Box::pin(call.send()).await.map_err(|problem| problem.at("name"))?;
     Ok(Reply::Back)
 }
 
