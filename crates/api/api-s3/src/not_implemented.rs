@@ -209,6 +209,7 @@ fn reads_tigris_header(operation: Operation, name: &str) -> bool {
         Op::DeleteSnapshot | Op::ListObjects | Op::ListObjectsV2 => name == VERSION,
         Op::GetObject
         | Op::HeadObject
+        | Op::GetObjectTagging
         | Op::GetBundle
         | Op::RestoreObject
         | Op::SelectObjectContent

@@ -78,7 +78,7 @@ pub(crate) async fn on_new_object<A: ObjectAction>(
 }
 
 /// Whether the caller may do `A` to the revision that `info` describes.
-pub(super) async fn allows<A: ObjectAction>(call: &Call, info: &ObjectInfo) -> ApiResult<bool> {
+pub(crate) async fn allows<A: ObjectAction>(call: &Call, info: &ObjectInfo) -> ApiResult<bool> {
     let of_version = super::snapshot::as_read_of_version(call, info)?.map(Box::new);
     let call = of_version.as_deref().unwrap_or(call);
     match call.may_version::<A>().boxed().await {

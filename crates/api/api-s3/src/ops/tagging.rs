@@ -1,7 +1,7 @@
 //! The operations on the tags of objects and buckets.
 
 use http::StatusCode;
-use objects::{BUCKET_TAGS_MAX, Tags, VersionName};
+use objects::{BUCKET_TAGS_MAX, GetRequest, Tags, VersionName};
 use tenancy::action;
 use xml::{Element, Writer};
 
@@ -9,9 +9,9 @@ use super::strict_document::{self, fields};
 use crate::call::Call;
 use crate::condition_keys::of_object_tags;
 use crate::error::{ApiError, ApiResult, Code};
-use crate::features::permission;
 use crate::features::tags::{self, DOCUMENT_MAX_BYTES, OBJECT_TAGS_MAX};
 use crate::features::version;
+use crate::features::{permission, snapshot};
 use crate::mapping;
 use crate::reply::Reply;
 
@@ -43,10 +43,24 @@ pub(super) async fn delete_bucket_tagging(call: Call) -> ApiResult<Reply> {
 }
 
 pub(super) async fn get_object_tagging(call: Call) -> ApiResult<Reply> {
+    if snapshot::named(&call)?.is_some() {
+        return Box::pin(tagging_in_snapshot(&call)).await;
+    }
     let proof = call.may_version::<action::GetObjectTagging>().await?;
     let found = call.engine().object_tags(proof).await;
     let (tags, name) = found.map_err(|error| mapping::get(error, None))?;
     Ok(about_version(tagging(&tags), name))
+}
+
+/// Only a read of the snapshot finds a version that the bucket has deleted.
+async fn tagging_in_snapshot(call: &Call) -> ApiResult<Reply> {
+    let proof = snapshot::may_read(call).await?;
+    let found = call.engine().head_object(proof, GetRequest::default()).await;
+    let info = found.map_err(|error| mapping::get(error, None))?;
+    if !permission::allows::<action::GetObjectTagging>(call, &info).await? {
+        return Err(Code::AccessDenied.into());
+    }
+    Ok(about_version(tagging(&info.tags), info.version))
 }
 
 pub(super) async fn put_object_tagging(mut call: Call) -> ApiResult<Reply> {

@@ -74,7 +74,7 @@ fn login_seconds_left(visit: &Visit) -> Result<u64, Problem> {
 async fn page(visit: &Visit, shared: Value) -> Outcome {
     let object = NamedObject::of(visit)?;
     let NamedObject { client, bucket, key, version, snapshot } = &object;
-    let head = object.head_with_tags()?.header("x-amz-checksum-mode", "ENABLED").send().await;
+    let head = object.call(Method::HEAD)?.header("x-amz-checksum-mode", "ENABLED").send().await;
     let head = head.map(|reply| reply.into_parts().0.headers);
     let older = visit.query.text("older");
     let versions = match *snapshot {
@@ -139,11 +139,7 @@ pub(super) async fn versions(object: &NamedObject<'_>, after: &str) -> Result<Li
 }
 
 /// Null if the visitor may not read them.
-async fn read_tags(object: &NamedObject<'_>, headers: &HeaderMap) -> Result<Value, Problem> {
-    if !object.snapshot.is_empty() {
-        let text = header_text(headers, "x-amz-tagging").unwrap_or_default();
-        return Ok(json!(form_urlencoded::parse(text.as_bytes()).collect::<BTreeMap<_, _>>()));
-    }
+async fn read_tags(object: &NamedObject<'_>) -> Result<Value, Problem> {
     let tagging = object.call(Method::GET)?.flag("tagging").bytes().await;
     let tagging = tagging.unless_denied()?.as_deref().map(parse).transpose()?;
     Ok(json!(tagging.as_ref().map(tags::of)))
@@ -170,7 +166,7 @@ async fn describe(object: &NamedObject<'_>, headers: &HeaderMap) -> Result<Value
         "expiry": text("x-amz-expiration").and_then(|rule| rule.split('"').nth(1)),
         "facts": facts.collect::<Vec<_>>(),
         "metadata": metadata.collect::<BTreeMap<_, _>>(),
-        "tags": Box::pin(read_tags(object, headers)).await?,
+        "tags": Box::pin(read_tags(object)).await?,
         "lock_mode": text("x-amz-object-lock-mode"),
         "lock_until": text("x-amz-object-lock-retain-until-date"),
         "has_hold": text("x-amz-object-lock-legal-hold") == Some("ON"),

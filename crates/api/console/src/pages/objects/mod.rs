@@ -129,7 +129,7 @@ impl<'a> NamedObject<'a> {
         Ok(snapshots::reading(call.query("versionId", self.version), self.snapshot))
     }
 
-    /// The reply has the tags in `x-amz-tagging`, if the visitor may read them. No other request reads tags in a snapshot.
+    /// The reply has the tags in `x-amz-tagging`, if the visitor may read them.
     fn head_with_tags(&self) -> Result<FaceCall<'_>, Problem> {
         Ok(self.call(Method::HEAD)?.header("x-amz-tagging-directive", "ACCESS"))
     }

@@ -4,6 +4,7 @@
 """
 
 import hashlib
+import itertools
 import json
 import os
 import re
@@ -242,8 +243,10 @@ class Snapshots(CopyCase):
         destroy_versions(self.bucket, "")
         actions = ("s3:GetObject", "s3:GetObjectVersion", "s3:GetObjectTagging", "s3:PutObject", "s3:PutObjectTagging")
         blind = self.user(*actions)
-        for in_parts in ("", "1"):
-            self.assertIn("may not read its tags", self.transfer("CopyOneObject", "a", "a", blind, in_parts=in_parts).json()["message"])
+        condition = {"Condition": {"StringEquals": {"s3:ExistingObjectTag/kind": "other"}}}
+        picky = Visitor(new_user(unique("user"), allow(["s3:ListBucket", *actions]), allow("s3:GetObjectVersionTagging") | condition))
+        for who, in_parts in itertools.product((blind, picky), ("", "1")):
+            self.assertIn("may not read its tags", self.transfer("CopyOneObject", "a", "a", who, in_parts=in_parts).json()["message"])
         self.assertEqual(self.keys(), [])
         reader = self.user(*actions, "s3:GetObjectVersionTagging")
         for key, tags in (("a", TAGS), ("untagged", [])):
@@ -260,17 +263,31 @@ class Snapshots(CopyCase):
         self.assertEqual([it.status for it in refused], [400] * 3)
         self.assertEqual((self.keys(), len(self.s3.list_object_versions(Bucket=self.bucket)["Versions"])), (["a"], 1))
 
+    def test_a_name_has_any_letters(self) -> None:
+        keep_versions(self.bucket)
+        self.put("a", b"old")
+        name = "Frühling; name=春 <b>50%25"
+        self.assert_done(self.console.submit(f"{self.path}/settings", "TakeSnapshot", name=name))
+        self.put("a", b"new")
+        [listed] = admin("GET", f"/v1/buckets/{self.bucket}/snapshots")["snapshots"]
+        self.assertEqual(listed["name"], name)
+        opened = self.console.get(self.console.get(f"{self.path}/settings").links[f"Open {name}"])
+        self.assertEqual(self.console.get(self.console.get(opened.links["a"]).links["Download"]).body, b"old")
+
     def test_the_words_on_snapshots(self) -> None:
         keep_versions(self.bucket)
         self.put("a")
         self.assertIn("frees the space", self.console.get(self.path).text_of("DeleteObjects"))
-        for name in ("Frühling", "2026"):
-            self.assert_refused(self.console.submit(f"{self.path}/settings", "TakeSnapshot", name=name), "name", "letters such as ü")
+        self.assertIn("Suspend versioning", [it.text for it in self.console.get(f"{self.path}/settings").dom.all("button")])
+        for name in ("ü" * 65, "2026", "a\tb", "a\uffff"):
+            self.assert_refused(self.console.submit(f"{self.path}/settings", "TakeSnapshot", name=name), "name", "only of digits")
         self.open_snapshot()
         dialog = self.console.get(self.live).text_of("DeleteObjects")
         self.assertTrue("stays readable" in dialog and "frees" not in dialog, dialog)
         opening = [name for name in self.console.get(f"{self.live}/settings").links if re.fullmatch(r"Open \d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC", name)]
         self.assertEqual(len(opening), 1)
+        settings = self.assert_shows(self.console.get(f"{self.live}/settings"), "must stay on for the snapshots")
+        self.assertNotIn("Suspend versioning", [it.text for it in settings.dom.all("button")])
 
 
 class Offers(CopyCase):

@@ -72,18 +72,9 @@ impl Original {
     }
 
     /// Whether no tag of `object`, which this describes, is missing here. HeadObject hides tags from a caller who may not read them.
-    pub(super) async fn shows_all_tags(
-        &self,
-        visit: &Visit,
-        object: &NamedObject<'_>,
-    ) -> Result<bool, Problem> {
+    pub(super) async fn shows_all_tags(&self, object: &NamedObject<'_>) -> Result<bool, Problem> {
         if self.headers.contains_key("x-amz-tagging") {
             return Ok(true);
-        }
-        if !object.snapshot.is_empty() {
-            // GetObjectTagging cannot read a snapshot, so only the policies can tell.
-            let arn = format!("arn:aws:s3:::{}/{}", object.bucket, object.key);
-            return Box::pin(visit.may("s3:GetObjectVersionTagging", &arn)).await;
         }
         let reply = Box::pin(object.call(Method::GET)?.flag("tagging").bytes()).await;
         Ok(reply.unless_denied()?.is_some())

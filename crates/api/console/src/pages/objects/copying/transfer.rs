@@ -172,7 +172,7 @@ impl ObjectTransfer<'_> {
             self.target.key.ends_with('/') && found.size == 0 && self.original.size == 0;
         if are_markers
             && found.all_headers() == self.original.all_headers()
-            && self.original.shows_all_tags(self.visit, &self.source).await?
+            && self.original.shows_all_tags(&self.source).await?
         {
             return Ok(Some(TransferStep::Done { size: 0 }));
         }
@@ -199,7 +199,7 @@ impl ObjectTransfer<'_> {
 
     /// CopyObject refuses to drop tags. Any other write would drop hidden ones in silence.
     async fn require_all_tags(&self) -> Result<(), Problem> {
-        if self.original.shows_all_tags(self.visit, &self.source).await? {
+        if self.original.shows_all_tags(&self.source).await? {
             return Ok(());
         }
         Err(Problem::denied("You may not read its tags, so a copy could lose them."))

@@ -141,6 +141,7 @@ SNAPSHOTS = [
     Route("DeleteSnapshot", ALTERS, "s3:DeleteBucketSnapshot", S3("DELETE /$bucket", AT_SNAPSHOT)),
     Route("GetObject of a snapshot", READS, "s3:GetObjectVersion", S3("GET /$bucket/doc", AT_SNAPSHOT)),
     Route("HeadObject of a snapshot", READS, "s3:GetObjectVersion", S3("HEAD /$bucket/doc", AT_SNAPSHOT)),
+    Route("GetObjectTagging of a snapshot", READS, "s3:GetObjectVersion s3:GetObjectVersionTagging", S3("GET /$bucket/doc?tagging", AT_SNAPSHOT)),
     Route("GetBundle of a snapshot", READS, "s3:GetObjectVersion", S3("POST /$bucket?bundle", AT_SNAPSHOT, BUNDLE)),
     Route("SelectObjectContent of a snapshot", READS, "s3:GetObjectVersion", S3("POST /$bucket/doc?select&select-type=2", AT_SNAPSHOT, SELECT)),
     Route("ListObjects of a snapshot", READS, "s3:ListBucketVersions", S3("GET /$bucket", AT_SNAPSHOT)),
