@@ -101,14 +101,15 @@ pub(super) async fn delete(visit: &Visit) -> Outcome {
         // The later steps may need the rights that the first ones take away.
         return Err(Problem::invalid("You are a member of this group. Leave it first."));
     }
-    // The members go first, so that none keeps the group's allows without its denies.
-    let clear = async {
-        let bonds = HolderBonds::read(visit, group).await?;
-        for member in members? {
-            iam.remove_member(&actor, group.name, &member.name).await?;
+    let survey = async { Ok((members?, HolderBonds::read(visit, group).await?)) };
+    let actor = &actor;
+    holders::delete_after(visit, group, survey, |(members, bonds)| async move {
+        // The members go first, so that none keeps the group's allows without its denies.
+        for member in members {
+            iam.remove_member(actor, group.name, &member.name).await?;
         }
         bonds.remove(visit).await
-    };
-    holders::delete_after(visit, group, Box::pin(clear)).await?;
+    })
+    .await?;
     Ok(Reply::Go(Link::to(["access", "groups"])))
 }

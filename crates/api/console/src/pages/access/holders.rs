@@ -80,19 +80,29 @@ impl HeldPolicies {
     }
 }
 
-/// Deletes an entity, and runs `clear` first if it has dependents. A visitor who may not delete it changes nothing.
-pub(super) async fn delete_after(
+/// Deletes an entity. If it has dependents, `survey` reads them and `clear` removes them first.
+///
+/// A visitor who may not delete the entity, or not read its dependents, changes nothing.
+pub(super) async fn delete_after<Dependents, Clearing>(
     visit: &Visit,
     target: EntityRef<'_>,
-    clear: impl Future<Output = Result<(), Problem>>,
-) -> Result<(), Problem> {
+    survey: impl Future<Output = Result<Dependents, Problem>>,
+    clear: impl FnOnce(Dependents) -> Clearing,
+) -> Result<(), Problem>
+where
+    Clearing: Future<Output = Result<(), Problem>>,
+{
     let (iam, actor) = visit.iam()?;
     match iam.delete(&actor, target).await {
         Err(IamError::DeleteConflict(_)) => {}
         other => return Ok(other?),
     }
+    let dependents = Box::pin(survey).await.map_err(|problem| {
+        let message = format!("Nothing was changed. {}", problem.message);
+        Problem { message, ..problem }
+    })?;
     let steps = async {
-        clear.await?;
+        Box::pin(clear(dependents)).await?;
         Ok(iam.delete(&actor, target).await?)
     };
     steps.await.map_err(|problem: Problem| {

@@ -140,12 +140,14 @@ pub(super) async fn delete(visit: &Visit) -> Outcome {
         let message = "The policy is in use. Detach it from its users, groups and roles first.";
         return Err(Problem::of_kind(ErrorKind::Conflict, message));
     }
-    let clear = async {
-        for (number, _) in other_versions(visit, arn).await? {
-            iam.delete_version(&actor, arn, number).await?;
+    let policy = EntityKind::Policy.named(arn);
+    let actor = &actor;
+    holders::delete_after(visit, policy, other_versions(visit, arn), |versions| async move {
+        for (number, _) in versions {
+            iam.delete_version(actor, arn, number).await?;
         }
         Ok(())
-    };
-    holders::delete_after(visit, EntityKind::Policy.named(arn), Box::pin(clear)).await?;
+    })
+    .await?;
     Ok(Reply::Go(Link::to(["access", "policies"])))
 }

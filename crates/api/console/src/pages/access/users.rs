@@ -1,6 +1,8 @@
 //! The list of users, the form that creates one, and a user's page.
 
-use iam::{EntityKind, EntitySpec, IamError, IamResult, Identity, IdentityRecord, NewEntity};
+use iam::{
+    EntityKind, EntitySpec, IamError, IamResult, Identity, IdentityRecord, KeyInfo, NewEntity,
+};
 use serde_json::{Value, json};
 use tenancy::identity::{DISABLING_DOCUMENT, DISABLING_POLICY, PolicySet};
 
@@ -208,25 +210,40 @@ pub(super) async fn enable(visit: &Visit) -> Outcome {
     Ok(Reply::Back)
 }
 
+/// What keeps a user from being deleted.
+struct UserDependents<'a> {
+    has_password: bool,
+    keys: Vec<KeyInfo>,
+    bonds: HolderBonds<'a>,
+}
+
+impl UserDependents<'_> {
+    async fn remove(self, visit: &Visit, user: &str) -> Result<(), Problem> {
+        let (iam, actor) = visit.iam()?;
+        // The credentials go first, because the loss of a policy that denies would widen their rights.
+        if self.has_password {
+            iam.remove_password(&actor, user).await?;
+        }
+        for info in self.keys {
+            iam.delete_key(&actor, Some(user), info.key.id.as_str()).await?;
+        }
+        self.bonds.remove(visit).await
+    }
+}
+
 pub(super) async fn delete(visit: &Visit) -> Outcome {
     let ((iam, actor), user) = (visit.iam()?, holders::named(visit, EntityKind::User)?);
     if is_visitor(visit, user.name)? {
         // The first steps would end the login that the later ones need.
         return Err(Problem::invalid("You cannot delete the user that you are signed in as."));
     }
-    let clear = async {
-        let has_password = iam.has_password(&actor, user.name).await?;
-        let keys = iam.list_keys(&actor, Some(user.name)).await?;
-        let bonds = HolderBonds::read(visit, user).await?;
-        // The credentials go first, because the loss of a policy that denies would widen their rights.
-        if has_password {
-            iam.remove_password(&actor, user.name).await?;
-        }
-        for info in keys {
-            iam.delete_key(&actor, Some(user.name), info.key.id.as_str()).await?;
-        }
-        bonds.remove(visit).await
+    let survey = async {
+        Ok(UserDependents {
+            has_password: iam.has_password(&actor, user.name).await?,
+            keys: iam.list_keys(&actor, Some(user.name)).await?,
+            bonds: HolderBonds::read(visit, user).await?,
+        })
     };
-    holders::delete_after(visit, user, Box::pin(clear)).await?;
+    holders::delete_after(visit, user, survey, |found| found.remove(visit, user.name)).await?;
     Ok(Reply::Go(Link::to(["access"])))
 }

@@ -157,7 +157,9 @@ class Users(AccessCase):
 
         def refused(lacking: str, page: str = self.user_page, action: str = "DeleteUser") -> list[str]:
             clerk = Visitor(new_user(unique("n"), allow("iam:*"), deny(lacking, "*")))
-            self.assertEqual(clerk.post(page, action).status, 403)
+            answer = clerk.post(page, action)
+            self.assertEqual(answer.status, 403)
+            self.assertIn("has begun" if lacking == "iam:RemoveUserFromGroup" else "Nothing was changed", answer.text)
             return list(self.iam.list_user_policies(UserName=self.name)["PolicyNames"])
 
         refused("iam:GetGroup", link("/access/group", name=self.name), "DeleteGroup")
