@@ -9,9 +9,10 @@ import unittest
 from pathlib import Path
 
 from harness.console.chromium import LOOKS, Tab, launch
-from harness.console.harness import main
+from harness.console.harness import main, wait_for
 from playwright.sync_api import Browser, expect
 from suites.console.tour import inspect
+from suites.standby.client import Client
 from suites.standby.ledger import ROOT
 from suites.standby.pair import two_sites
 from suites.standby.round import Round
@@ -71,6 +72,38 @@ class Sites(unittest.TestCase):
             pair.heal()
             self.assert_shows(first, "replaced", "This site was replaced", "site rejoin")
             expect(second.page.locator("#read-only")).to_be_hidden()
+
+    def test_what_a_former_primary_still_has_is_shown(self) -> None:
+        with two_sites() as pair, launch() as browser:
+            for site in pair.sites:
+                site.machines[0].flags = ("--console-listen=127.0.0.1:0",)
+            configured = {"UNDERCROFT_ACCESS_KEY_ID": "configured", "UNDERCROFT_SECRET_ACCESS_KEY": "the-secret-of-the-first-primary"}
+            pair.primary.machines[0].environment |= configured
+            pair.found()
+            round = Round(pair, seed=0)
+            pair.primary.ask("operator", "add", "--root")
+            root = round.work().client()
+            root.queues("SendMessage", QueueUrl=root.queues("CreateQueue", QueueName="jobs")["QueueUrl"], MessageBody="waiting")
+            pair.primary.ask("tenant", "create", "leaving")
+            key = pair.primary.new_key("--tenant", "leaving")
+            leaving = Client(pair.primary, key)
+            schema = {"KeySchema": [{"AttributeName": "k", "KeyType": "HASH"}], "AttributeDefinitions": [{"AttributeName": "k", "AttributeType": "S"}]}
+            leaving.tables("CreateTable", TableName="staff", BillingMode="PAY_PER_REQUEST", **schema)
+            leaving.tables("CreateBackup", TableName="staff", BackupName="monday")
+            wait_for(lambda: "AVAILABLE" in str(leaving.tables("ListBackups")), "the backup")
+            pair.add()
+            pair.catch_up()
+            pair.switch_over()
+            Client(pair.primary, key).tables("DeleteTable", TableName="staff")
+            pair.primary.ask("key", "delete", key.key_id)
+            pair.primary.ask("tenant", "delete", "leaving")
+            self.assert_shows(self.open(browser, round, pair.standby), "former", "Waiting at the standby", "queue jobs", "monday")
+
+            tab = self.open(browser, round, pair.primary)
+            tab.go("/access/keys")
+            tab.button("Delete configured").click()
+            tab.follow(tab.button("Delete key"))
+            self.assert_shows(tab, "configured", "does not revoke the key", "other site's configuration")
 
 
 if __name__ == "__main__":
