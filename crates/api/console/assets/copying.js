@@ -90,7 +90,8 @@ async function ask(run, taken, isLast) {
   for (const part of parts) part.hidden = false;
   byId("copying-keep").focus();
   const answer = await new Promise((resolve) => {
-    byId("copying-keep").onclick = run.stop.signal.onabort = () => resolve(false);
+    run.stop.signal.onabort = () => resolve(false);
+    byId("copying-keep").onclick = () => resolve(false);
     byId("copying-replace").onclick = () => resolve(true);
   });
   for (const part of parts) part.hidden = true;

@@ -91,7 +91,8 @@ function showFolders() {
  * @returns {void}
  */
 function enter(key) {
-  path.value = folder = key;
+  folder = key;
+  path.value = key;
   showFolders();
 }
 
@@ -101,7 +102,8 @@ function enter(key) {
  */
 export async function offerPlaces() {
   const { bucket = "", folder: here = "" } = dialog.dataset;
-  listed.value = typed.value = bucket;
+  typed.value = bucket;
+  listed.value = bucket;
   enter(decodeURIComponent(here));
   const { buckets } = await send(bucketUrl(bucket), new URLSearchParams({ _action: "ListTargetBuckets" })).catch(() => ({ buckets: null }));
   listed.hidden = buckets === null;
