@@ -3,13 +3,13 @@
 //! A queue holds lines, so [`format_entry`] writes an entry as one line, with [`FIELD_END`] between the fields and [`NEWLINE`] for a line
 //! break in a value. [`JournalSocket`] turns each line into a datagram on the log's thread.
 
-use std::fmt::{self, Write as _};
-use std::io;
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
+use std::{fmt, io};
 
-use tracing::field::{Field, Visit};
 use tracing::{Event, Level};
+
+use crate::fields::EventFields;
 
 /// The socket of the system's journal.
 pub(crate) const SOCKET: &str = "/run/systemd/journal/socket";
@@ -21,16 +21,11 @@ const VALUE_MAX_BYTES: usize = 16 << 10;
 
 /// Writes `event` as a line for [`JournalSocket`].
 pub(crate) fn format_entry(event: &Event<'_>, out: &mut impl fmt::Write) -> fmt::Result {
-    let mut fields = EventFields::default();
-    event.record(&mut fields);
-    let mut message = fields.message;
-    for (name, value) in &fields.others {
-        write!(message, " {name}={value}")?;
-    }
+    let fields = EventFields::of(event);
     let target = fields.target.as_deref().unwrap_or(event.metadata().target());
     write!(out, "PRIORITY={}", priority(*event.metadata().level()))?;
     write_field(out, "SYSLOG_IDENTIFIER", "undercroft")?;
-    write_field(out, "MESSAGE", message.trim_start())?;
+    write_field(out, "MESSAGE", &fields.text())?;
     write_field(out, "TARGET", target)?;
     for (name, value) in &fields.others {
         let name = name.to_ascii_uppercase().replace(|c: char| !c.is_ascii_alphanumeric(), "_");
@@ -58,30 +53,6 @@ fn write_field(out: &mut impl fmt::Write, name: &str, value: &str) -> fmt::Resul
         FIELD_END | NEWLINE => out.write_char(char::REPLACEMENT_CHARACTER),
         _ => out.write_char(c),
     })
-}
-
-#[derive(Default)]
-struct EventFields {
-    message: String,
-    /// The target of a library that logs through the crate `log`.
-    target: Option<String>,
-    others: Vec<(&'static str, String)>,
-}
-
-impl Visit for EventFields {
-    fn record_str(&mut self, field: &Field, value: &str) {
-        self.record_debug(field, &format_args!("{value}"));
-    }
-
-    fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        let value = format!("{value:?}");
-        match field.name() {
-            "message" => self.message = value,
-            "log.target" => self.target = Some(value),
-            name if name.starts_with("log.") => {}
-            name => self.others.push((name, value)),
-        }
-    }
 }
 
 /// Sends lines of [`format_entry`]. It stays unconnected, so it survives a restart of journald.

@@ -1,4 +1,4 @@
-//! The log of a server: its format, its destinations, its filter, and the report of panics.
+//! The log of a server: its format, its destinations, its filter, its last warnings, and the report of panics.
 //!
 //! The thread that logs formats the line and appends it to a bounded queue; one thread for each destination writes the queue. A destination
 //! that is full or hangs therefore costs lines and never delays a request. A process must call [`flush`] before it exits.
@@ -6,6 +6,7 @@
 //! Not here: the contents of access lines (crate `front`), traces (crate `otlp`) and flags (crate `undercroft`).
 
 mod destination;
+mod fields;
 mod file;
 mod filter;
 mod journal;
@@ -13,11 +14,13 @@ mod level;
 mod panics;
 mod queue;
 mod routes;
+mod warnings;
 
 use std::sync::OnceLock;
 use std::time::Duration;
 
 use otlp::Spans;
+use runtime::Runtime;
 use tracing_subscriber::Layer as _;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
@@ -29,11 +32,19 @@ pub use level::LevelControl;
 use level::{AccessLevel, CallsiteFilter};
 pub use queue::BatchWriter;
 use routes::LogRoutes;
+use warnings::RecentWarnings;
+pub use warnings::{LoggedWarning, WARNINGS_MAX};
 
 /// The longest wait of [`flush`] for one destination.
 const FLUSH_LIMIT: Duration = Duration::from_secs(1);
 
-static LOGGER: OnceLock<(LogRoutes, LevelControl)> = OnceLock::new();
+static LOGGER: OnceLock<Logger> = OnceLock::new();
+
+struct Logger {
+    routes: LogRoutes,
+    control: LevelControl,
+    warnings: RecentWarnings,
+}
 
 /// The form of a line. The journal has a form of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,15 +82,20 @@ pub fn start(options: &LogOptions, spans: Option<Spans>) -> Result<(), OpenError
     let routes = LogRoutes::open(options)?;
     let access = AccessLevel::new(options.access.as_ref(), options.access_targets);
     let (targets, control) = LevelControl::new(options.filter.clone(), access);
-    if LOGGER.set((routes.clone(), control)).is_err() {
+    let warnings = RecentWarnings::new(Runtime::real().clock, options.access_targets);
+    let logger = Logger { routes: routes.clone(), control, warnings: warnings.clone() };
+    if LOGGER.set(logger).is_err() {
         return Ok(());
     }
     let registry = tracing_subscriber::registry();
     match spans {
         // One filter for all layers is cheaper than one for each.
-        None => registry.with(CallsiteFilter(targets)).with(routes.layer(options.format)).init(),
+        None => {
+            let lines = routes.layer(options.format).and_then(warnings);
+            registry.with(CallsiteFilter(targets)).with(lines).init();
+        }
         Some(spans) => {
-            let lines = routes.layer(options.format).with_filter(targets);
+            let lines = routes.layer(options.format).and_then(warnings).with_filter(targets);
             registry.with(lines).with(spans.with_filter(Spans::filter())).init();
         }
     }
@@ -89,12 +105,17 @@ pub fn start(options: &LogOptions, spans: Option<Spans>) -> Result<(), OpenError
 
 /// The filter of this process; `None` before [`start`].
 pub fn level_control() -> Option<&'static LevelControl> {
-    LOGGER.get().map(|(_, control)| control)
+    LOGGER.get().map(|logger| &logger.control)
+}
+
+/// The last warnings and errors that the filter has let pass, the newest first. Empty before [`start`].
+pub fn recent_warnings() -> Vec<LoggedWarning> {
+    LOGGER.get().map(|logger| logger.warnings.list()).unwrap_or_default()
 }
 
 /// Waits until the queued lines are written, but at most a second each for the log and the access log.
 pub fn flush() {
-    if let Some((routes, _)) = LOGGER.get() {
-        routes.drain(FLUSH_LIMIT);
+    if let Some(logger) = LOGGER.get() {
+        logger.routes.drain(FLUSH_LIMIT);
     }
 }

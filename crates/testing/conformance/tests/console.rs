@@ -30,11 +30,14 @@ fn stop(server: Server) {
     server.stop();
 }
 
-/// Runs a script against `undercroft dev`, whose drives are in `UC_DATA`.
+/// Runs a script against `undercroft dev`, whose drives are in `UC_DATA`, and whose program is `UC_BINARY`.
 fn under_dev(name: &str, flags: &str) {
     let scratch = Scratch::with_other_account();
     let server = started(&with_flags(Launch::light(&scratch), flags));
-    pass(script(name, &server, &scratch).env("UC_DATA", &scratch.data().display().to_string()));
+    let script = script(name, &server, &scratch)
+        .env("UC_DATA", &scratch.data().display().to_string())
+        .env("UC_BINARY", &conformance::server_binary().display().to_string());
+    pass(script);
     stop(server);
 }
 

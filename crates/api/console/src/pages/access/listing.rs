@@ -55,8 +55,11 @@ pub(super) async fn page(
     Ok((page.map(|page| paging.take(page, |identity| identity)), paging))
 }
 
-/// The names of all users or groups; `None` if they are too many or the visitor may not list them.
-pub(super) async fn names(visit: &Visit, kind: EntityKind) -> Result<Option<Vec<String>>, Problem> {
+/// The names of all users, groups or roles; `None` if they are too many or the visitor may not list them.
+pub(in crate::pages) async fn names(
+    visit: &Visit,
+    kind: EntityKind,
+) -> Result<Option<Vec<String>>, Problem> {
     let (iam, actor) = visit.iam()?;
     let page = iam.list(&actor, kind, "/", &choices()).await.unless_denied()?;
     Ok(whole(page, |identity| identity.head().name.clone()))

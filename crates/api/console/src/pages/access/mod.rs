@@ -11,7 +11,7 @@ mod groups;
 mod holders;
 mod key_limits;
 pub(super) mod keys;
-mod listing;
+pub(super) mod listing;
 mod policies;
 mod users;
 

@@ -9,12 +9,14 @@ use control::buckets::event_targets::{
 use serde_json::json;
 
 use super::paging::ListPage;
+use super::tenants;
 use crate::reply::{Outcome, Reply};
 use crate::visit::Visit;
 
 pub(super) async fn list(visit: &Visit) -> Outcome {
     let targets = ListPage::asked(visit, visit.operate(ListEventTargets).await?)?;
-    Reply::page("cluster/events.html", json!({ "targets": targets }))
+    let tenants = tenants::choices(visit).await?;
+    Reply::page("cluster/events.html", json!({ "targets": targets, "tenants": tenants }))
 }
 
 /// Answers with a page, because a redirect could not carry the secret.

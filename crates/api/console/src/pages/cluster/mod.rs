@@ -1,5 +1,5 @@
 //! The operators' pages: health, machines, drives, jobs, tenants, events, replication, the standby site, backups,
-//! operators and the audit log.
+//! operators, the audit log and the server's log.
 //!
 //! The judgement and its reasons are those of `undercroft status`. The pages on health, machines and drives need only
 //! that status, which also answers while the metadata does not.
@@ -23,6 +23,7 @@ mod subjects;
 mod suspension;
 mod tenants;
 mod verdict;
+mod warnings;
 
 use serde_json::json;
 
@@ -116,6 +117,7 @@ pub(super) static SECTION: MenuSection = MenuSection {
             "RemoveOperator" => operators::remove, "The operator was removed.";
         ),
         page!("/cluster/audit", "AuditLog", audit::show),
+        page!("/cluster/log", "ServerLog", warnings::show),
     ],
     files: embed![
         "assets/cluster.css",
@@ -140,6 +142,7 @@ pub(super) static SECTION: MenuSection = MenuSection {
         "templates/cluster/site.html",
         "templates/cluster/tenant.html",
         "templates/cluster/tenants.html",
+        "templates/cluster/warnings.html",
     ],
 };
 

@@ -1,16 +1,29 @@
 //! The identities that may operate the cluster.
 
 use control::identities::operators::{AddOperator, ListOperators, RemoveOperator};
+use iam::EntityKind;
 use serde_json::json;
 
 use super::paging::ListPage;
+use super::tenants;
+use crate::pages::access::listing;
 use crate::problem::Problem;
 use crate::reply::{Outcome, Reply};
 use crate::visit::Visit;
 
 pub(super) async fn list(visit: &Visit) -> Outcome {
     let operators = ListPage::asked(visit, visit.operate(ListOperators).await?.operators)?;
-    let data = json!({ "operators": operators, "root_is_operator": visit.config.root_is_operator });
+    // An operator's own key lists only its own tenant, so these are suggestions.
+    let mut own_names = Vec::new();
+    for kind in [EntityKind::User, EntityKind::Group, EntityKind::Role] {
+        own_names.extend(listing::names(visit, kind).await?.unwrap_or_default());
+    }
+    let data = json!({
+        "operators": operators,
+        "root_is_operator": visit.config.root_is_operator,
+        "tenants": tenants::choices(visit).await?,
+        "own_names": own_names,
+    });
     Reply::page("cluster/operators.html", data)
 }
 

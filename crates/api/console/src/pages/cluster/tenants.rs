@@ -160,6 +160,13 @@ fn view(visit: &Visit, tenant: &TenantInfo, used: &UsageReport) -> Value {
     })
 }
 
+/// The names of all tenants, for a form.
+pub(super) async fn choices(visit: &Visit) -> Result<Vec<String>, Problem> {
+    let mut names = Vec::from_iter(visit.operate(ListTenants).await?.iter().map(name));
+    names.sort_unstable();
+    Ok(names)
+}
+
 fn name(tenant: &TenantInfo) -> String {
     tenant.name.clone().unwrap_or_else(|| tenant.tenant.to_string())
 }

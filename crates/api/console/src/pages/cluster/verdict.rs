@@ -140,7 +140,7 @@ fn tolerance(status: &ClusterStatus) -> String {
     if nodes.windows(2).any(|pair| pair[0].node.zone != pair[1].node.zone) {
         counts.push(counted(health.zones_may_be_lost_now as usize, "zone"));
     }
-    counts.join(", ")
+    counts.join(" or ")
 }
 
 fn counted(count: usize, noun: &str) -> String {

@@ -1,7 +1,9 @@
 """The operators' pages. The cases add drives in a temporary directory, so the server must run on this machine."""
 
+import os
 import re
 import shutil
+import subprocess
 import tempfile
 from pathlib import Path
 from typing import Any
@@ -208,10 +210,22 @@ class Cluster(ConsoleCase):
             self.console.post("/cluster/backups", "RemoveHold", id="000000000000000a")
         )
 
+    def test_the_server_log_counts_a_warning_and_shows_it_as_text(self) -> None:
+        name = unique("<b>wrong")
+        self.assert_shows(self.console.get("/cluster/log", search=name), "No message matches")
+        # The server warns of each command that it refuses.
+        command = [os.environ["UC_BINARY"], "snapshot", "list", name, "--dir", os.environ["UC_DATA"]]
+        for _ in range(2):
+            self.assertEqual(subprocess.run(command, capture_output=True, check=False).returncode, 1)
+        page = self.assert_shows(self.console.get("/cluster/log", search=name.upper()), "warning", name, "2 times")
+        self.assertNotIn(name, page.html)
+
     def test_a_user_sees_the_cluster_only_while_it_is_an_operator(self) -> None:
         tenant, path = unique("staff"), "/cluster/operators"
         user = Visitor(new_user("ann", root=new_tenant(tenant)))
         self.assertEqual(user.get("/cluster").status, 403)
+        for page in (path, "/cluster/events"):
+            self.assertIn(tenant, [it.text for it in self.console.get(page).dom.all("option")])
         self.assert_refused(
             self.console.submit(path, "AddOperator", tenant=tenant), "name"
         )

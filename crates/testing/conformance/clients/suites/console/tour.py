@@ -115,6 +115,7 @@ def cluster_views() -> list[View]:
         View("Backups", "/cluster/backups"),
         View("Operators", "/cluster/operators"),
         View("AuditLog", "/cluster/audit?search=replication"),
+        View("ServerLog", "/cluster/log"),
     ]
 
 
