@@ -14,7 +14,7 @@ use types::{AccountId, BatchId, ErrorKind, Revision, TenantName, UnixMillis};
 
 use crate::policy::acl::PublicAccessBlock;
 use crate::policy::{Policy, PolicyError, PolicyKind};
-use crate::site::changes::admit_deletion;
+use crate::site::changes::{admit_deletion, admit_settings};
 use crate::site::{NotPrimary, RecordOwner, admit_change};
 use crate::{EmailAddress, control, damaged, formats, holdings};
 
@@ -412,7 +412,7 @@ pub async fn change_settings(
         let mut batch = Batch::default();
         plan_settings(kv, &mut batch, &before, &account).await?;
         control::put(&mut batch, record_key(id)?, Some(revision), &account)?;
-        admit_change(kv, &mut batch, RecordOwner::Tenant(id)).await?;
+        admit_settings(kv, &mut batch, &before, &account).await?;
         Ok(commit_known(kv, writer(), batch).await?.map(|_| account))
     })
     .await

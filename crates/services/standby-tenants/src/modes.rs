@@ -136,9 +136,11 @@ impl TenantsConfig {
     async fn drop_log(&self, site: &SiteRecord) -> Result<(), ChangeError> {
         let mut keys =
             Vec::from_iter(changes::unsent(&*self.kv).await?.into_iter().map(|it| it.key));
-        let mut deletions = Cursor::live(&*self.kv, changes::deletions()?);
-        while let Some(entry) = deletions.next().await? {
-            keys.push(entry.key);
+        for range in changes::marks()? {
+            let mut marks = Cursor::live(&*self.kv, range);
+            while let Some(entry) = marks.next().await? {
+                keys.push(entry.key);
+            }
         }
         for some in keys.chunks(TENANTS_PER_BATCH) {
             let mut batch = Batch::default();

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kv::control::{self, ACCESS_KEY, TENANT};
+use kv::control::{self, ACCESS_KEY, NAMED_KEY, TENANT};
 use kv::{Key, KvError, Reader};
 use standby::{PartError, SiteLink};
 use tenancy::account::Account;
@@ -72,6 +72,7 @@ impl Round<'_> {
         };
         let mut differences = self.link.call_json(PART, wire::COMPARE, &comparison).await?;
         let withheld = self.withhold(&*snapshot, &listing, &mut differences).await?;
+        self.repeat_named_keys(&listing, &mut differences);
 
         let changes = Changes { revision, owners: Vec::new() };
         let mut parcel =
@@ -93,7 +94,7 @@ impl Round<'_> {
         Ok(Some(RoundOutcome { faults: parcel.faults, withheld }))
     }
 
-    /// Finds the changes that must wait, and leaves only removals in the `differences` of a successor that waits.
+    /// Finds the changes that must wait, and leaves only removals and KMS keys in the `differences` of a successor that waits.
     async fn withhold(
         &self,
         snapshot: &dyn Reader,
@@ -113,7 +114,8 @@ impl Round<'_> {
         }
         let waits = |listed: &ListedRecord| {
             let change = all.get(&listed.owner).map(|it| it.change);
-            listed.kind != TENANT && matches!(change, Some(Widening::Successor(_)))
+            ![TENANT, NAMED_KEY].contains(&listed.kind)
+                && matches!(change, Some(Widening::Successor(_)))
         };
         // Whatever the standby has under such a number is the predecessor's, even if it equals a record of the successor.
         let absent = BTreeSet::from_iter(&differences.absent);
@@ -123,6 +125,17 @@ impl Round<'_> {
         differences.changed.retain(|key| !listing.get(key).is_some_and(waits));
         differences.absent.retain(|key| !listing.get(key).is_some_and(waits));
         Ok(all)
+    }
+
+    /// The arrival of a successor clears all KMS keys under its number, also its own that were sent ahead.
+    fn repeat_named_keys(&self, listing: &Listing, differences: &mut Differences) {
+        for (key, listed) in listing.iter().filter(|(_, listed)| listed.kind == NAMED_KEY) {
+            let arrives = matches!(self.released.get(&listed.owner), Some(Widening::Successor(_)));
+            let is_sent = || differences.changed.contains(key) || differences.absent.contains(key);
+            if arrives && listed.digest.is_some() && !is_sent() {
+                differences.changed.push(key.clone());
+            }
+        }
     }
 
     /// Turns what is stored into what the standby shall have.

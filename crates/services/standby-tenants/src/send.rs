@@ -135,8 +135,10 @@ impl SendStep<'_> {
         }
         let mut sent = Vec::new();
         for change in log.iter().filter(|change| due[..count].contains(&change.owner)) {
+            let waits = self.state.waits.hold(change);
             match self.state.failures.get_mut(&change.owner) {
                 Some(failure) => failure.entry = Some(change.revision),
+                None if waits => {}
                 None => sent.push(change),
             }
         }
@@ -215,7 +217,7 @@ impl SenderState {
     fn due_owners(&self, log: &[UnsentChange], now: Duration) -> Vec<RecordOwner> {
         let mut resting = BTreeMap::from_iter(&self.failures);
         let mut due = Vec::new();
-        for change in log {
+        for change in log.iter().filter(|change| !self.waits.is_held(change)) {
             if resting.get(&change.owner).is_none_or(|it| it.entry != Some(change.revision)) {
                 resting.remove(&change.owner);
                 due.push(change.owner);

@@ -1,11 +1,11 @@
 //! Keeps a change that widens access from overtaking the buckets and tables.
 //!
 //! Two changes do that: the lifting of a public access block or a limit, and a new tenant with the number of a deleted one.
-//! Each waits until the other parts have delivered all that was acknowledged before the sender saw it. A new leader finds
-//! it again in its comparison, and waits again.
+//! Each waits until the other parts have delivered all that was acknowledged before the sender saw it. Its entry stays in
+//! the log until then, so that any other leader waits again, also one that has compared everything in an earlier turn.
 //!
-//! Meanwhile the standby gets every revocation, and a record with the restrictions of both sites. So the buckets, which
-//! wait for the primary's restrictions and for a record of their tenant, never wait for a change that waits for them.
+//! Meanwhile the standby gets every revocation, the names of KMS keys, and a record with the restrictions of both sites.
+//! So the buckets, which wait for those, never wait for a change that waits for them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,7 +14,8 @@ use kv::control::{self, TENANT};
 use kv::{KvError, Reader};
 use standby::{OtherParts, Shortfall};
 use tenancy::account::{Account, TenantSettings};
-use tenancy::site::{RecordOwner, changes};
+use tenancy::site::RecordOwner;
+use tenancy::site::changes::{self, UnsentChange};
 use types::{AccountId, Revision, UnixMillis};
 
 use crate::TenantsConfig;
@@ -26,9 +27,9 @@ use crate::wire::TenantRecord;
 pub(crate) enum Widening {
     /// The tenant that was created at this time.
     Successor(UnixMillis),
-    /// The lifting in the tenant's record of this revision. Equal settings would not do, because the restriction may have
-    /// been set and lifted again.
-    Lifting(Revision),
+    /// The lifting as of this revision of [`changes::restriction_key`]. Equal settings would not do, because the restriction
+    /// may have been set and lifted again. Nor would the revision of the tenant's record, which a busy tenant keeps raising.
+    Lifting(Option<Revision>),
 }
 
 /// A change that a round has kept back, and the tenant's record that the standby gets in its place.
@@ -43,6 +44,8 @@ pub(crate) struct Wait {
     /// The change was acknowledged before this time.
     seen_at: Duration,
     claim: WaitClaim,
+    /// The entry of the log that was sent, but for this change.
+    entry: Option<Revision>,
 }
 
 /// How the sender's progress accounts for a change that waits.
@@ -86,11 +89,23 @@ impl Waits {
         now: Duration,
         claim: WaitClaim,
     ) {
-        let wait = self.0.entry(owner).or_insert(Wait { change, seen_at: now, claim });
+        let wait = self.0.entry(owner).or_insert(Wait { change, seen_at: now, claim, entry: None });
         if wait.change != change {
             wait.change = change;
             wait.seen_at = now;
         }
+    }
+
+    /// Notes that a round has covered this entry of the log. Returns whether the entry must stay.
+    pub(crate) fn hold(&mut self, sent: &UnsentChange) -> bool {
+        let Some(wait) = self.0.get_mut(&sent.owner) else { return false };
+        wait.entry = Some(sent.revision);
+        true
+    }
+
+    /// Whether nothing but a wait keeps this entry in the log.
+    pub(crate) fn is_held(&self, change: &UnsentChange) -> bool {
+        self.0.get(&change.owner).is_some_and(|wait| wait.entry == Some(change.revision))
     }
 
     pub(crate) fn end(&mut self, has_arrived: impl Fn(RecordOwner) -> bool) {
@@ -154,12 +169,13 @@ impl TenantsConfig {
             let record = TenantRecord::Placeholder(portable(&without_names(restricted))?);
             return Ok(Some(Withheld { change, record }));
         }
-        let change = Widening::Lifting(found.revision);
-        if released != Some(change) && restricted.settings != wanted.settings {
-            let record = TenantRecord::Present(portable(&restricted)?);
-            return Ok(Some(Withheld { change, record }));
+        if restricted.settings == wanted.settings {
+            return Ok(None);
         }
-        Ok(None)
+        let mark = snapshot.get(&changes::restriction_key(id)?).await?;
+        let change = Widening::Lifting(mark.map(|mark| mark.revision));
+        let record = TenantRecord::Present(portable(&restricted)?);
+        Ok((released != Some(change)).then_some(Withheld { change, record }))
     }
 
     /// Whether the standby has, or may still get, data of another tenant with this number.

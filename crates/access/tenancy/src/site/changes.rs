@@ -8,7 +8,8 @@
 //! * `/site-tenants/last/change`, whose revision in a snapshot names the state of all these records.
 //!
 //! The deletion of a tenant also leaves `/site-tenants/deleted/{account}`, until this site stops leading. The standby may
-//! still get that tenant's tables, even if it never gets its record.
+//! still get that tenant's tables, even if it never gets its record. For as long, a change of a tenant's public access
+//! block or limit leaves `/site-tenants/restricted/{account}`, whose revision tells one such change from the next.
 
 use std::fmt;
 
@@ -18,11 +19,13 @@ use serde::{Deserialize, Serialize};
 use types::{AccountId, Revision};
 
 use super::SiteReading;
+use crate::account::{Account, TenantSettings};
 use crate::{account, damaged};
 
 const CHANGED: &str = "changed";
 const CLUSTER: &str = "cluster";
 const DELETED: &str = "deleted";
+const RESTRICTED: &str = "restricted";
 
 /// Whose a followed record is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -79,10 +82,35 @@ pub(crate) async fn admit_deletion(
     batch: &mut Batch,
     tenant: AccountId,
 ) -> Result<(), KvError> {
+    admit_marked(kv, batch, tenant, deletion_key(tenant)?).await
+}
+
+/// [`admit_change`] for a batch that gives `tenant` other settings than it had `before`.
+#[runtime::boxed]
+pub(crate) async fn admit_settings(
+    kv: &dyn Kv,
+    batch: &mut Batch,
+    before: &TenantSettings,
+    tenant: &Account,
+) -> Result<(), KvError> {
+    let after = &tenant.settings;
+    if before.public_access_block == after.public_access_block && before.limit == after.limit {
+        return admit_change(kv, batch, RecordOwner::Tenant(tenant.id)).await;
+    }
+    admit_marked(kv, batch, tenant.id, restriction_key(tenant.id)?).await
+}
+
+/// Admits a change of `tenant`, and on a paired primary also writes the record `mark`.
+async fn admit_marked(
+    kv: &dyn Kv,
+    batch: &mut Batch,
+    tenant: AccountId,
+    mark: Key,
+) -> Result<(), KvError> {
     let site = SiteReading::read(kv).await?;
     admit_change_at(&site, batch, RecordOwner::Tenant(tenant))?;
     if site.record().is_some() {
-        batch.put(deletion_key(tenant)?, control::encode(&ChangeMark { v: FORMAT_VERSION })?);
+        batch.put(mark, control::encode(&ChangeMark { v: FORMAT_VERSION })?);
     }
     Ok(())
 }
@@ -95,12 +123,21 @@ pub fn deletion_key(tenant: AccountId) -> Result<Key, KvError> {
     Ok(SITE_TENANTS.key(&[&DELETED, &tenant])?)
 }
 
-/// The range of all [`deletion_key`]s.
+/// The record that this primary rewrites with each change of the tenant's public access block or limit.
 ///
 /// # Errors
 /// None in practice: the key is valid.
-pub fn deletions() -> Result<KeyRange, KvError> {
-    Ok(KeyRange::prefix(&SITE_TENANTS.prefix(&[&DELETED])?))
+pub fn restriction_key(tenant: AccountId) -> Result<Key, KvError> {
+    Ok(SITE_TENANTS.key(&[&RESTRICTED, &tenant])?)
+}
+
+/// The ranges of all [`deletion_key`]s and [`restriction_key`]s.
+///
+/// # Errors
+/// None in practice: the keys are valid.
+pub fn marks() -> Result<[KeyRange; 2], KvError> {
+    let range = |kind: &str| SITE_TENANTS.prefix(&[&kind]).map(|prefix| KeyRange::prefix(&prefix));
+    Ok([range(DELETED)?, range(RESTRICTED)?])
 }
 
 /// [`admit_change`] for a caller that has read `/site`.

@@ -139,6 +139,46 @@ async fn a_second_lifting_waits_again_and_is_named_while_a_bucket_has_a_fault() 
 }
 
 #[tokio::test]
+async fn the_other_changes_of_a_busy_tenant_do_not_prolong_its_lifting() {
+    let pair = Pair::new().await;
+    let Pair { primary, standby, .. } = &pair;
+    let acme = primary.add_tenant("acme").await;
+    restrict(primary, acme, None, Some(ONLY_READS)).await;
+    pair.sync().await;
+    pair.deliver_data();
+    restrict(primary, acme, None, None).await;
+    pair.step().await;
+    pair.deliver_data();
+    primary.add_user(acme, "ada").await;
+    pair.step().await;
+    assert_eq!(settings(standby, acme).await.limit, None);
+    Pair::of(standby.clone(), primary.clone(), 2).await;
+    assert_eq!(primary.get(&format!("/site-tenants/restricted/{acme}")).await, None);
+}
+
+#[tokio::test]
+async fn a_leader_that_returns_finds_what_another_has_kept_back() {
+    let pair = Pair::new().await;
+    let Pair { primary, standby, .. } = &pair;
+    let acme = primary.add_tenant("acme").await;
+    restrict(primary, acme, None, Some(ONLY_READS)).await;
+    pair.sync().await;
+    let before = pair.deliver_data();
+    let first_leader = primary.part.sender.lock().await.take();
+    restrict(primary, acme, None, None).await;
+    pair.try_to_send().await;
+    let calls = pair.line.calls.lock().len();
+    pair.try_to_send().await;
+    assert_eq!(pair.line.calls.lock().len(), calls, "a wait repeats no round");
+
+    *primary.part.sender.lock().await = first_leader;
+    assert_eq!(pair.try_to_send().await.complete_at, before);
+    pair.deliver_data();
+    pair.sync().await;
+    assert_eq!(settings(standby, acme).await.limit, None);
+}
+
+#[tokio::test]
 async fn a_new_tenant_gets_no_key_until_the_data_of_its_number_has_left() {
     for knows_predecessor in [true, false] {
         let pair = Pair::new().await;

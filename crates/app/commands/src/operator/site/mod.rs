@@ -50,9 +50,11 @@ pub enum SiteCommand {
     ///
     /// Run it at both sites. Each then takes writes by itself.
     Remove(AskingArgs),
-    /// List the buckets, tables, backups and queues that this site has set aside.
+    /// List the buckets, tables, backups and queues that were set aside.
     Kept(CallArgs),
-    /// Give a kept bucket, table, backup or queue to the tenant that has its account number.
+    /// Give a kept bucket, table, backup or queue to its tenant.
+    ///
+    /// That is the tenant that has its account number, even if it is a new one.
     Recover(RecoverKeptArgs),
     /// Delete a kept bucket, table, backup or queue.
     Discard(DiscardArgs),

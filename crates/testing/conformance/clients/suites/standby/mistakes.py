@@ -335,19 +335,28 @@ def reused_number(pair: Pair) -> None:
     pair.catch_up()
     pair.standby.ask("site", "recover", "salaries")
     pair.primary.ask("key", "delete", key.key_id)
+    # The successor waits for its own object, which needs the name of its KMS key.
+    pair.cut()
     pair.primary.ask("tenant", "delete", number)
     pair.primary.ask("tenant", "create", number)
-    successor = Client(pair.standby, pair.primary.new_key("--tenant", number))
+    key = pair.primary.new_key("--tenant", number)
+    pair.primary.ask("kms", "create", "own", "--tenant", number)
+    sealing = {"x-amz-server-side-encryption": "aws:kms", "x-amz-server-side-encryption-aws-kms-key-id": "own"}
+    Client(pair.primary, key).s3("PUT", "new")
+    Client(pair.primary, key).s3("PUT", "new/sealed", b"own", sealing)
+    pair.heal()
+    successor = Client(pair.standby, key)
     pair.switch_over()
+    assert successor.s3("GET", "new/sealed").body == b"own"
 
     def found() -> list[str]:
         backups = successor.tables("ListBackups")["BackupSummaries"]
         return texts(successor.s3("GET", ""), "Name") + [it["BackupName"] for it in backups]
 
-    assert found() == [], found()
+    assert found() == ["new"], found()
     for name in ("salaries", "monday"):
         pair.primary.ask("site", "recover", name)
-    assert found() == ["salaries", "monday"], found()
+    assert found() == ["new", "salaries", "monday"], found()
     assert successor.s3("GET", "salaries/ada").body == b"secret"
 
 
