@@ -23,6 +23,8 @@ const _: () =
     assert!(2 * CALL_BYTES + limits::KV_BATCH_MAX_BYTES / 2 + (2 << 20) <= standby::BODY_BYTES_MAX);
 /// The log's floor rises at most this often, since each rise is a commit.
 const RELEASE_INTERVAL: Duration = Duration::from_secs(1);
+/// A standby that serves no tables is asked again this often, since each call costs commits.
+const NO_TABLES_INTERVAL: Duration = Duration::from_secs(30);
 const TABLES_COUNTED_MAX: usize = 100;
 
 /// What one step leaves for the next. Losing it costs a call, and a scan of the tables' records.
@@ -30,6 +32,8 @@ pub(crate) struct SenderMemory {
     log: u64,
     copy: u64,
     standby: Standby,
+    /// The time of the last question for the standby's status.
+    asked_at: Duration,
     /// A moment whose changes the standby does not have yet.
     goal: Option<Moment>,
     released_at: Option<Duration>,
@@ -60,6 +64,7 @@ impl SenderMemory {
             log: log.id,
             copy: site.copy,
             standby: Standby::Unknown,
+            asked_at: Duration::ZERO,
             goal: None,
             released_at: None,
             empty: Range::default(),
@@ -95,6 +100,7 @@ impl Sender<'_> {
     pub(crate) async fn step(&self, memory: &mut SenderMemory) -> Result<SendProgress, PartError> {
         if matches!(memory.standby, Standby::Unknown) {
             memory.standby = standby_of(self.call(wire::STATUS, Bytes::new()).await?);
+            memory.asked_at = self.began_at;
         }
         let Standby::At(status) = &memory.standby else { return self.without_tables(memory).await };
         let mut status = status.clone();
@@ -107,6 +113,13 @@ impl Sender<'_> {
         let Some(position) = self.position(&status.replica) else {
             return self.begin(memory, &status).await;
         };
+        // A release would put the log's floor into the future, and vouch for changes that only the standby has.
+        if position.through > now.revision {
+            tracing::warn!(
+                "the standby's tables are ahead of this site, so it sets them aside and gets a fresh copy"
+            );
+            return self.begin_at(now.revision, memory, &status).await;
+        }
         self.release(memory, position).await?;
         let is_idle = memory.empty.start == position.through;
         let after = if is_idle { memory.empty.end } else { position.through };
@@ -185,7 +198,15 @@ impl Sender<'_> {
         memory: &mut SenderMemory,
         status: &ReplicaStatus,
     ) -> Result<SendProgress, PartError> {
-        let newest = self.kv.revision().await?;
+        self.begin_at(self.kv.revision().await?, memory, status).await
+    }
+
+    async fn begin_at(
+        &self,
+        newest: Revision,
+        memory: &mut SenderMemory,
+        status: &ReplicaStatus,
+    ) -> Result<SendProgress, PartError> {
         let beginning =
             Beginning { expected: status.version, log: self.log, copy: self.copy, newest };
         let reply = self.call(wire::BEGIN, standby::encode(&beginning)?).await?;
@@ -213,7 +234,9 @@ impl Sender<'_> {
             SendProgress { complete_at: Some(self.began_at), ..SendProgress::default() };
         if count > 0 {
             // Its operator may move it to another store.
-            memory.standby = Standby::Unknown;
+            if memory.asked_at + NO_TABLES_INTERVAL <= self.began_at {
+                memory.standby = Standby::Unknown;
+            }
             progress.missing.push(Shortfall {
                 what: "tables".to_owned(),
                 place: "all tenants".to_owned(),

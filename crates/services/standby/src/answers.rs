@@ -9,6 +9,7 @@ use crate::line::{StandingAnswer, StandingQuestion};
 use crate::link::{LinkError, decode, encode};
 use crate::part::PartError;
 use crate::records::PairReading;
+use crate::serials::{self, Serials};
 use crate::site::LocalSite;
 use crate::status::role_name;
 use crate::wire::{self, CallHead, CallReply, SigningKey};
@@ -145,7 +146,20 @@ impl LocalSite {
                 role => format!("its role is {}", role_name(role)),
             }));
         }
-        part.receive(&pair.site, call, body).await.map_err(LinkError::Part)
+        if !own.serials.admit(head.serials) {
+            let cause = "the call is stale, or the disks of a site were rolled back";
+            return Err(LinkError::Refused(cause.to_owned()));
+        }
+        // The call's serial is durable before its changes, and the reply's serial after them.
+        let goal = Serials::receiving(head.serials);
+        self.raise_serials(&pair.site, goal).await.map_err(unavailable)?;
+        let reply = part.receive(&pair.site, call, body).await.map_err(LinkError::Part)?;
+        let applied = self.read_in_copy(&pair.site).await.map_err(unavailable)?;
+        if !applied.standing.serials.reach(goal) {
+            return Err(unavailable(serials::went_back()));
+        }
+        let stored = self.issue_serial(&applied).await.map_err(unavailable)?;
+        Ok(wire::with_serial(&reply, stored.sent))
     }
 }
 

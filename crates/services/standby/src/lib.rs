@@ -2,11 +2,13 @@
 //!
 //! This crate has the roles and the line between the sites. `roles` decides, as pure functions; the [`SiteWorker`] of each site's
 //! leader asks the other site, commits those decisions, and puts each [`SitePart`] into its mode. Operators' orders only commit an
-//! intent, so a kill at any step resumes. `report` keeps the account of what a failover would lose.
+//! intent, so a kill at any step resumes. `report` keeps the account of what a failover would lose, and `serials` reveals
+//! a site whose disks were rolled back.
 //!
 //! Not here: the data itself (`standby-tenants`, `standby-buckets`, `standby-tables`), and HTTP's server side (`api-standby`).
 
 mod answers;
+mod calls;
 mod error;
 mod kept;
 mod line;
@@ -18,6 +20,7 @@ mod records;
 mod report;
 mod roles;
 mod senders;
+mod serials;
 mod site;
 mod start;
 mod status;

@@ -18,6 +18,7 @@ use crate::error::SiteError;
 use crate::link::{BODY_BYTES_MAX, LinkError, decode, encode};
 use crate::report::LossReport;
 use crate::roles::{CallTerms, SiteStanding};
+use crate::serials::CallSerials;
 use crate::site::LocalSite;
 use crate::wire::{self, CallReply, CallSigner, PATH_PREFIX, SIGNATURE_HEADER, SigningKey};
 
@@ -54,7 +55,7 @@ impl SiteTransport for OutboundTransport {
         request.headers_mut().insert(CONTENT_TYPE, media_type);
         let reply = self.0.send(request, SILENCE_MAX).await.map_err(|error| error.to_string())?;
         let (head, body) = reply.into_parts();
-        let body = body.read_all(BODY_BYTES_MAX).await.map_err(|error| error.to_string())?;
+        let body = body.read_all(wire::REPLY_BYTES_MAX).await.map_err(|error| error.to_string())?;
         let signature = head.headers.get(SIGNATURE_HEADER).and_then(|it| it.to_str().ok());
         Ok(CallReply { status: head.status, signature: signature.map(str::to_owned), body })
     }
@@ -123,7 +124,7 @@ impl LocalSite {
     /// Whether `url` leads to `cluster`. It needs no key, so it only guards against mistakes.
     pub(crate) async fn is_at(&self, url: &str, cluster: ClusterId) -> Result<bool, LinkError> {
         let line = self.signed_line(url, "none", SigningKey::new(&[]));
-        let head = line.sign(IDENTIFY, CallTerms::default(), &[]);
+        let head = line.sign(IDENTIFY, CallTerms::default(), CallSerials::default(), &[]);
         let reply = line.within(ANSWER_WAIT, line.post(&head, Bytes::new())).await?;
         if !reply.status.is_success() || reply.body.len() != wire::fingerprint(cluster, 0).len() {
             return Err(LinkError::Unreachable(reply.hearsay()));
@@ -137,12 +138,13 @@ impl SiteLine {
         &self,
         name: &str,
         terms: CallTerms,
+        serials: CallSerials,
         body: Bytes,
     ) -> Result<Bytes, LinkError> {
         if body.len() > BODY_BYTES_MAX {
             return Err(LinkError::Refused(format!("a call of {} bytes is too long", body.len())));
         }
-        let head = self.sign(name, terms, &body);
+        let head = self.sign(name, terms, serials, &body);
         head.open(&self.signer.key, self.post(&head, body).await?)
     }
 
@@ -153,7 +155,7 @@ impl SiteLine {
         body: Bytes,
         wait: Duration,
     ) -> Result<Bytes, LinkError> {
-        self.within(wait, self.call(name, CallTerms::default(), body)).await
+        self.within(wait, self.call(name, CallTerms::default(), CallSerials::default(), body)).await
     }
 
     /// The other site's standing, as it was at some moment during this call, and its report, aged until the call's end.
@@ -175,8 +177,14 @@ impl SiteLine {
         Ok(self.ask(StandingQuestion { has_news: false }, ANSWER_WAIT).await?.standing)
     }
 
-    fn sign(&self, name: &str, terms: CallTerms, body: &[u8]) -> wire::CallHead {
-        self.signer.sign(name, terms, self.runtime.entropy.nonzero_u64(), body)
+    fn sign(
+        &self,
+        name: &str,
+        terms: CallTerms,
+        serials: CallSerials,
+        body: &[u8],
+    ) -> wire::CallHead {
+        self.signer.sign(name, terms, serials, self.runtime.entropy.nonzero_u64(), body)
     }
 
     async fn post(&self, head: &wire::CallHead, body: Bytes) -> Result<CallReply, LinkError> {

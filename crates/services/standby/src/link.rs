@@ -84,13 +84,16 @@ pub enum LinkError {
     /// The error of the other site's part.
     #[error("at the other site: {0}")]
     Part(PartError),
+    /// This site cannot record the call or its reply.
+    #[error("at the primary: {0}")]
+    Local(PartError),
 }
 
 impl LinkError {
     /// The caller's next step.
     pub fn kind(&self) -> ErrorKind {
         match self {
-            Self::Unreachable(_) | Self::Refused(_) => ErrorKind::Unavailable,
+            Self::Unreachable(_) | Self::Refused(_) | Self::Local(_) => ErrorKind::Unavailable,
             Self::Part(error) => error.kind,
         }
     }

@@ -159,7 +159,7 @@ impl LocalSite {
         let refused = |cause| SiteError::OfferRefused { url: to.to_owned(), cause };
         match line.question(OFFER, encode(offer)?, OFFER_WAIT).await {
             Ok(body) => Ok(decode(&body)?),
-            Err(LinkError::Part(error)) => Err(refused(error.message)),
+            Err(LinkError::Part(error) | LinkError::Local(error)) => Err(refused(error.message)),
             Err(LinkError::Refused(cause) | LinkError::Unreachable(cause)) => Err(refused(cause)),
         }
     }

@@ -4,7 +4,7 @@ use std::fmt::{self, Display};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv::KvError;
+use kv::{Contended, KvError};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tenancy::site::SiteRecord;
@@ -193,6 +193,12 @@ impl PartError {
 impl From<KvError> for PartError {
     fn from(error: KvError) -> Self {
         Self::new(error.kind(), error)
+    }
+}
+
+impl From<Contended> for PartError {
+    fn from(error: Contended) -> Self {
+        KvError::from(error).into()
     }
 }
 

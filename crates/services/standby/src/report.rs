@@ -11,6 +11,7 @@ use tenancy::site::SiteRole;
 use crate::answers::NO_MEMBER;
 use crate::part::{CopyProgress, Shortfall};
 use crate::roles::SiteStanding;
+use crate::serials::Serials;
 
 /// A report names this many shortfalls of one list, and counts the others.
 const SHORTFALLS_MAX: usize = 20;
@@ -32,6 +33,8 @@ pub(crate) struct LossReport {
     pub(crate) is_known_to_standby: bool,
     /// The other site's last answer.
     pub(crate) other: Option<SiteStanding>,
+    /// The site whose disks went back, if the serials of that answer showed one.
+    pub(crate) went_back: Option<PairSide>,
     /// The cause, if the last question had no answer.
     pub(crate) line_error: Option<String>,
     /// The time since the last answer.
@@ -40,6 +43,14 @@ pub(crate) struct LossReport {
     pub(crate) mode_error: Option<String>,
     /// The time since the leader made this report.
     pub(crate) age_ms: u64,
+}
+
+/// A site, as the holder of a report sees it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum PairSide {
+    Own,
+    Other,
 }
 
 /// The progress of one kind of data.
@@ -139,16 +150,22 @@ impl LossReport {
         self.other = Some(other.clone());
         self.line_error = None;
         self.silent_ms = 0;
-        if own.leads() && !other.follows(own.terms()) {
+        let is_rolled_back = own.lacks_serial_known_to(other);
+        self.went_back = match is_rolled_back {
+            true => Some(PairSide::Own),
+            false => other.lacks_serial_known_to(own).then_some(PairSide::Other),
+        };
+        let is_followed = other.follows(own.terms()) && self.went_back.is_none();
+        if is_rolled_back || (own.leads() && !is_followed) {
             // The standby may have lost what it had.
             self.forget_parts();
         }
         let is_known_there = theirs.copy == self.copy && theirs.loss_ms().is_some();
         self.is_known_to_standby = !own.leads() || is_known_there;
-        if own.leads() && other.follows(own.terms()) {
+        if own.leads() && is_followed {
             self.waiting_at_standby = theirs.waiting_at_standby;
         }
-        let is_source = other.leads() && own.follows(other.terms());
+        let is_source = other.leads() && own.follows(other.terms()) && self.went_back.is_none();
         if own.role == SiteRole::Standby && is_source && theirs.copy == self.copy {
             theirs.parts.into_iter().for_each(|part| self.absorb(part));
             self.left_behind = theirs.left_behind;
@@ -192,7 +209,7 @@ impl LossReport {
     fn timeless(&self) -> Self {
         let mut report = Self { silent_ms: 0, age_ms: 0, ..self.clone() };
         report.parts.iter_mut().for_each(|part| part.loss_ms = part.loss_ms.map(|_| 0));
-        report.other.iter_mut().for_each(|other| other.state.beat = 0);
+        report.other.iter_mut().for_each(|other| other.serials = Serials::default());
         report
     }
 }

@@ -1,7 +1,6 @@
 //! The loops in which the primary's leader sends, one for each part, so that a part that fails holds back no other.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,12 +10,12 @@ use tenancy::site::{SiteRecord, SiteRole};
 use tokio::task::JoinSet;
 
 use crate::answers::PART_PREFIX;
+use crate::calls::NumberedCalls;
 use crate::line::SiteLine;
 use crate::link::{LinkError, OtherParts, PartCalls, SiteLink};
 use crate::part::{SendProgress, SitePart};
 use crate::records::PairReading;
 use crate::report::{PartReport, bounded, bounded_text, millis};
-use crate::roles::CallTerms;
 use crate::site::LocalSite;
 
 const IDLE_PAUSE: Duration = Duration::from_millis(200);
@@ -46,9 +45,8 @@ pub(crate) struct PartSenders {
 }
 
 struct SignedCalls {
-    line: SiteLine,
+    line: NumberedCalls,
     pair: Mutex<PairReading>,
-    has_called: AtomicBool,
     parts: Vec<Arc<Mutex<SenderState>>>,
 }
 
@@ -63,10 +61,7 @@ struct SenderState {
 #[async_trait::async_trait]
 impl PartCalls for SignedCalls {
     async fn call(&self, part: &str, name: &str, body: Bytes) -> Result<Bytes, LinkError> {
-        let terms = self.pair.lock().standing.terms();
-        let outcome = self.line.call(&format!("{PART_PREFIX}{part}/{name}"), terms, body).await;
-        self.has_called.store(true, Ordering::Relaxed);
-        outcome
+        self.line.call(&format!("{PART_PREFIX}{part}/{name}"), body).await
     }
 
     fn other_parts(&self, part: &str) -> OtherParts {
@@ -92,9 +87,8 @@ impl PartSenders {
     ) -> Self {
         let states = site.config.parts.iter().map(|part| SenderState::new(&**part));
         let calls = Arc::new(SignedCalls {
-            line,
+            line: NumberedCalls::new(site.clone(), line, pair.clone()),
             pair: Mutex::new(pair.clone()),
-            has_called: AtomicBool::new(false),
             parts: states.map(|state| Arc::new(Mutex::new(state))).collect(),
         });
         let mut loops = JoinSet::new();
@@ -107,8 +101,7 @@ impl PartSenders {
     /// Gives the loops the newest records. Returns `false` if these need other loops.
     pub(crate) fn follow(&self, pair: &PairReading) -> bool {
         let identity = |it: &PairReading| {
-            let terms = CallTerms { beat: 0, ..it.standing.terms() };
-            (terms, it.site.pair.clone(), it.site.other_url.clone())
+            (it.standing.terms(), it.site.pair.clone(), it.site.other_url.clone())
         };
         let mut known = self.calls.pair.lock();
         let is_same = identity(&known) == identity(pair) && pair.standing.leads();
@@ -116,11 +109,6 @@ impl PartSenders {
             *known = pair.clone();
         }
         is_same
-    }
-
-    /// Whether a call has ended since the last such question.
-    pub(crate) fn have_called(&self) -> bool {
-        self.calls.has_called.swap(false, Ordering::Relaxed)
     }
 
     /// Whether the standby has every change that was acknowledged until `moment`.

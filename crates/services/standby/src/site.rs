@@ -18,6 +18,7 @@ use crate::part::{PartError, PartMode, SitePart};
 use crate::records::{self, PairReading};
 use crate::report::LossReport;
 use crate::roles::SiteStanding;
+use crate::serials::SerialQueue;
 
 /// The most by which the wall clocks of one site's machines are taken to differ.
 const CLOCK_MARGIN: Duration = Duration::from_secs(1);
@@ -54,6 +55,7 @@ pub struct SiteConfig {
 #[derive(Clone)]
 pub struct LocalSite {
     pub(crate) config: Arc<SiteConfig>,
+    pub(crate) serial_queue: Arc<SerialQueue>,
     newest: Arc<Mutex<Option<HeldReport>>>,
 }
 
@@ -67,7 +69,7 @@ struct HeldReport {
 impl LocalSite {
     /// Reads nothing yet.
     pub fn new(config: SiteConfig) -> Self {
-        Self { config: Arc::new(config), newest: Arc::default() }
+        Self { config: Arc::new(config), serial_queue: Arc::default(), newest: Arc::default() }
     }
 
     pub(crate) fn monotonic(&self) -> Duration {

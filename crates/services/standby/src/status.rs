@@ -9,7 +9,7 @@ use types::units::TimeSpan;
 use crate::error::SiteError;
 use crate::line::{StandingAnswer, StandingQuestion};
 use crate::part::Shortfall;
-use crate::report::{LossReport, PartReport, bounded};
+use crate::report::{LossReport, PairSide, PartReport, bounded};
 use crate::roles::SiteStanding;
 use crate::site::LocalSite;
 
@@ -83,6 +83,7 @@ impl LocalSite {
             Err(error) => Err(error),
         };
         let answered_at = self.monotonic();
+        let pair = self.after_question(&pair).await?;
         let mut report = self.report(&pair).await?;
         let measured_at = self.monotonic();
         match answer {
@@ -130,6 +131,7 @@ fn view(site: SiteRecord, own: &SiteStanding, mut report: LossReport) -> PairVie
         (None, None) => Err("the other site has not answered yet".to_owned()),
     };
     let mut problems = Vec::from_iter(role_problem(&site, own, &report));
+    problems.extend(rollback_problem(&site, own, &report));
     problems.extend(progress_problems(&site, own, &report));
     let loss_ms = report.stated_loss_ms();
     let LossReport { parts, left_behind, waiting_at_standby, .. } = report;
@@ -173,7 +175,7 @@ fn role_problem(site: &SiteRecord, own: &SiteStanding, report: &LossReport) -> O
     match (own.role, other) {
         (SiteRole::Standby | SiteRole::Replaced, Some(other)) if !other.leads() => {
             let is_passing = own.is_handed_role_by(other) || other.is_handed_role_by(own);
-            (!is_passing).then(|| {
+            (!is_passing || report.went_back.is_some()).then(|| {
                 format!(
                     "neither site is the primary: run {promote} at the site whose data is to stay"
                 )
@@ -197,6 +199,30 @@ fn role_problem(site: &SiteRecord, own: &SiteStanding, report: &LossReport) -> O
         )),
         _ => None,
     }
+}
+
+/// A gap in the serials stops all calls. This names one that the standby's leader has not dealt with.
+fn rollback_problem(site: &SiteRecord, own: &SiteStanding, report: &LossReport) -> Option<String> {
+    let other = report.other.as_ref()?;
+    let has_reacted = |it: &SiteStanding| {
+        it.state.refuses_primary
+            || it.state.wants_copy_above.is_some()
+            || it.role == SiteRole::Replaced
+    };
+    if has_reacted(own) || has_reacted(other) {
+        return None;
+    }
+    let place = match report.went_back? {
+        PairSide::Own => "this site",
+        PairSide::Other => &site.other_url,
+    };
+    let remedy = match own.leads() || other.leads() {
+        true => {
+            "if this lasts, check that the standby reaches the primary, and that its worker `site` is not paused"
+        }
+        false => "a promotion of that site gives up the changes that it has lost",
+    };
+    Some(format!("the disks of {place} were rolled back, so no changes are sent: {remedy}"))
 }
 
 fn progress_problems(site: &SiteRecord, own: &SiteStanding, report: &LossReport) -> Vec<String> {

@@ -14,6 +14,7 @@ use crate::link::{BODY_BYTES_MAX, LinkError};
 use crate::part::PartError;
 use crate::report::bounded_text;
 use crate::roles::CallTerms;
+use crate::serials::CallSerials;
 
 /// Each call's path begins with this. No bucket has such a name.
 pub const PATH_PREFIX: &str = "/_undercroft/site/v1/";
@@ -21,6 +22,8 @@ pub const PATH_PREFIX: &str = "/_undercroft/site/v1/";
 pub const CALL_HEADER: &str = "x-undercroft-site";
 /// The header with the signature of a call or a reply.
 pub const SIGNATURE_HEADER: &str = "x-undercroft-site-signature";
+/// A part's reply ends with a serial.
+pub(crate) const REPLY_BYTES_MAX: usize = BODY_BYTES_MAX + size_of::<u64>();
 
 /// The key that signs calls: the pair's secret, or for an offer that of a root key.
 #[derive(Clone)]
@@ -55,6 +58,7 @@ pub struct CallHead {
     pub(crate) signer: String,
     pub(crate) from: ClusterId,
     pub(crate) terms: CallTerms,
+    pub(crate) serials: CallSerials,
     pub(crate) nonce: u64,
     body_len: usize,
     body_digest: String,
@@ -69,12 +73,20 @@ pub(crate) struct CallSigner {
 }
 
 impl CallSigner {
-    pub(crate) fn sign(&self, name: &str, terms: CallTerms, nonce: u64, body: &[u8]) -> CallHead {
+    pub(crate) fn sign(
+        &self,
+        name: &str,
+        terms: CallTerms,
+        serials: CallSerials,
+        nonce: u64,
+        body: &[u8],
+    ) -> CallHead {
         let mut head = CallHead {
             name: name.to_owned(),
             signer: self.id.clone(),
             from: self.cluster,
             terms,
+            serials,
             nonce,
             body_len: body.len(),
             body_digest: sha256(body),
@@ -88,17 +100,19 @@ impl CallSigner {
 impl CallHead {
     /// `None` if the request is no well-formed call.
     pub fn parse(path: &str, headers: &HeaderMap) -> Option<Self> {
-        let mut fields = headers.get(CALL_HEADER)?.to_str().ok()?.splitn(9, ' ');
+        let mut fields = headers.get(CALL_HEADER)?.to_str().ok()?.splitn(11, ' ');
         let from = fields.next()?.parse().ok()?;
         let mut number = || fields.next()?.parse::<u64>().ok();
-        let terms =
-            CallTerms { epoch: number()?, copy: number()?, history: number()?, beat: number()? };
+        let terms = CallTerms { epoch: number()?, copy: number()?, history: number()? };
+        let serials =
+            CallSerials { serial: number()?, oldest_open: number()?, received: number()? };
         let nonce = number()?;
         let body_len = usize::try_from(number()?).ok().filter(|len| *len <= BODY_BYTES_MAX)?;
         Some(Self {
             name: path.strip_prefix(PATH_PREFIX)?.to_owned(),
             from,
             terms,
+            serials,
             nonce,
             body_len,
             body_digest: fields.next()?.to_owned(),
@@ -141,8 +155,10 @@ impl CallHead {
 
     fn fields(&self) -> String {
         let Self { signer, from, nonce, body_len, body_digest, .. } = self;
-        let CallTerms { epoch, copy, history, beat } = self.terms;
-        format!("{from} {epoch} {copy} {history} {beat} {nonce} {body_len} {body_digest} {signer}")
+        let CallTerms { epoch, copy, history } = self.terms;
+        let CallSerials { serial, oldest_open, received } = self.serials;
+        let numbers = format!("{epoch} {copy} {history} {serial} {oldest_open} {received}");
+        format!("{from} {numbers} {nonce} {body_len} {body_digest} {signer}")
     }
 
     fn signed_text(&self) -> String {
@@ -224,7 +240,9 @@ impl CallReply {
     pub fn unsigned(error: &LinkError) -> Self {
         // Load balancers take a machine out after replies of 5xx, so only a busy one answers so.
         let (status, code, message) = match error {
-            LinkError::Unreachable(message) => (StatusCode::SERVICE_UNAVAILABLE, "busy", message),
+            LinkError::Unreachable(message) | LinkError::Local(PartError { message, .. }) => {
+                (StatusCode::SERVICE_UNAVAILABLE, "busy", message)
+            }
             LinkError::Refused(message) => (StatusCode::FORBIDDEN, REFUSED, message),
             LinkError::Part(PartError { kind, message }) => {
                 let code = KINDS.iter().find(|(it, _)| it == kind);
@@ -247,6 +265,19 @@ impl CallReply {
     }
 }
 
+/// The body that carries a part's `reply` and its serial.
+pub(crate) fn with_serial(reply: &[u8], serial: u64) -> Bytes {
+    [reply, &serial.to_be_bytes()].concat().into()
+}
+
+/// Removes the serial from a body that [`with_serial`] made.
+pub(crate) fn take_serial(body: &mut Bytes) -> Result<u64, LinkError> {
+    let too_short = || LinkError::Unreachable("its reply has no serial".to_owned());
+    let serial = u64::from_be_bytes(*body.last_chunk().ok_or_else(too_short)?);
+    body.truncate(body.len() - size_of::<u64>());
+    Ok(serial)
+}
+
 /// Lets a caller that knows `cluster` recognise it, and tells others nothing.
 pub(crate) fn fingerprint(cluster: ClusterId, nonce: u64) -> String {
     sha256(format!("undercroft site cluster\n{cluster}\n{nonce}").as_bytes())
@@ -256,7 +287,8 @@ pub(crate) fn fingerprint(cluster: ClusterId, nonce: u64) -> String {
 mod tests {
     use super::*;
 
-    const TERMS: CallTerms = CallTerms { epoch: 3, copy: 4, history: 5, beat: 6 };
+    const TERMS: CallTerms = CallTerms { epoch: 3, copy: 4, history: 5 };
+    const SERIALS: CallSerials = CallSerials { serial: 9, oldest_open: 8, received: 6 };
     const PATH: &str = "/_undercroft/site/v1/part/buckets/put";
 
     fn signer() -> CallSigner {
@@ -265,7 +297,7 @@ mod tests {
     }
 
     fn call(nonce: u64) -> CallHead {
-        signer().sign("part/buckets/put", TERMS, nonce, b"abc")
+        signer().sign("part/buckets/put", TERMS, SERIALS, nonce, b"abc")
     }
 
     #[test]
@@ -273,12 +305,12 @@ mod tests {
         let headers = call(7).headers().unwrap();
         assert_eq!(
             headers[CALL_HEADER],
-            "0000000000000000000000000000000a 3 4 5 6 7 3 \
+            "0000000000000000000000000000000a 3 4 5 9 8 6 7 3 \
              ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad pair"
         );
         assert_eq!(
             headers[SIGNATURE_HEADER],
-            "7e8d4be1b282c9cc5a654df5446441cc47ae2d5035eb8d980a14069a4e86bbae"
+            "d7bfa0e11cc76a0dc8fb0531bcaf53b9db19fbbc86e59f254a8d51b0da7af609"
         );
     }
 
@@ -290,7 +322,7 @@ mod tests {
         assert!(!head.is_signed_by(&SigningKey::new(b"other")) && !head.covers(b"abd"));
         let moved = CallHead::parse(&format!("{PATH}s"), &headers).unwrap();
         assert!(!moved.is_signed_by(&signer().key));
-        for changed in 0..9 {
+        for changed in 0..11 {
             let mut fields: Vec<_> = head.fields().split(' ').map(str::to_owned).collect();
             fields[changed].replace_range(..1, "1");
             let mut headers = headers.clone();

@@ -26,8 +26,6 @@ const UNPAIRED_PAUSE: Duration = Duration::from_secs(2);
 const TERM_AFTER_STEP: Duration = Duration::from_secs(4);
 /// The parts get this long for their modes in one step, so that the worker still asks the other site.
 const MODES_WAIT: Duration = Duration::from_secs(30);
-/// The standby's beat may lag by one, so only the second beat after a change reveals a rollback.
-const BEATS_AFTER_CHANGE: u8 = 2;
 /// The least time between two stored reports, and the longest in a site of several machines.
 const REPORT_SPACING: Duration = Duration::from_secs(2);
 /// A single machine has its report in memory, and needs the stored one only after a restart.
@@ -50,7 +48,6 @@ struct LeaderTenure {
     has_set_modes: bool,
     mode_error: Option<String>,
     has_news: bool,
-    beats_due: u8,
     pauses: Backoff,
     senders: Option<PartSenders>,
     handover: Option<HandoverTimes>,
@@ -139,8 +136,6 @@ impl LeaderTenure {
             has_set_modes: false,
             mode_error: None,
             has_news: true,
-            // A copy of the stopped site's disks is then older than the pair's beat.
-            beats_due: BEATS_AFTER_CHANGE,
             pauses: CHANGE_PAUSES,
             senders: None,
             handover: None,
@@ -151,7 +146,6 @@ impl LeaderTenure {
     }
 
     async fn step(&mut self, pair: &PairReading) -> Result<Progress, KvError> {
-        let own = &pair.standing;
         self.senders.take_if(|senders| !senders.follow(pair));
         self.note_handover(pair);
         if self.set_modes(pair).await {
@@ -162,21 +156,19 @@ impl LeaderTenure {
         let measured_at = self.site.monotonic();
         let sent = self.senders.as_ref().map(|it| it.reports(measured_at)).unwrap_or_default();
         let answer = self.ask(pair).await;
+        let answered_at = self.site.monotonic();
+        let pair = &self.site.after_question(pair).await?;
+        let own = &pair.standing;
         facts.is_overdue = self.time_left(own).is_some_and(|left| left.is_zero());
         let other = answer.as_ref().ok().map(|answer| answer.standing.clone());
-        let is_whole_now = self.report(pair, sent, measured_at, answer).await?;
+        let is_whole_now = self.report(pair, sent, measured_at, answer, answered_at).await?;
         self.has_news |= is_whole_now;
         if let Some(other) = &other {
             self.tend_senders(pair, other);
         }
         if let Some(next) = own.decide(other.as_ref(), facts) {
-            let is_done = self.site.advance(pair, &next).await?;
-            let mut beaten = own.clone();
-            beaten.state.beat = next.state.beat;
-            if !is_done || next != beaten {
-                return Ok(self.after_change());
-            }
-            self.beats_due = self.beats_due.saturating_sub(1);
+            self.site.advance(pair, &next).await?;
+            return Ok(self.after_change());
         }
         if own.role == SiteRole::HandingOver {
             self.pauses.reset();
@@ -190,7 +182,6 @@ impl LeaderTenure {
 
     fn after_change(&mut self) -> Progress {
         self.has_news = true;
-        self.beats_due = BEATS_AFTER_CHANGE;
         self.pauses.reset();
         Progress::More
     }
@@ -250,13 +241,10 @@ impl LeaderTenure {
         Some(limit.saturating_sub(self.site.since(self.handover?.began_at)))
     }
 
-    fn facts(&mut self) -> LeaderFacts {
-        if self.senders.as_ref().is_some_and(PartSenders::have_called) {
-            self.beats_due = BEATS_AFTER_CHANGE;
-        }
+    fn facts(&self) -> LeaderFacts {
         let frozen = self.senders.as_ref().zip(self.handover.and_then(|times| times.frozen_at));
         let is_drained = frozen.is_some_and(|(senders, at)| senders.are_complete_after(at));
-        LeaderFacts { is_drained, is_overdue: false, is_beat_due: self.beats_due > 0 }
+        LeaderFacts { is_drained, is_overdue: false }
     }
 
     async fn ask(&mut self, pair: &PairReading) -> Result<StandingAnswer, String> {
@@ -285,8 +273,8 @@ impl LeaderTenure {
         sent: Vec<PartReport>,
         measured_at: Duration,
         answer: Result<StandingAnswer, String>,
+        answered_at: Duration,
     ) -> Result<bool, KvError> {
-        let answered_at = self.site.monotonic();
         let mut report = self.site.report(pair).await?;
         let now = self.site.monotonic();
         let sent = LossReport { parts: sent, ..LossReport::default() };

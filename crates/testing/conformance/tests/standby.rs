@@ -59,6 +59,12 @@ fn an_empty_restored_or_foreign_primary_never_prunes_the_standby() {
 }
 
 #[test]
+fn a_standby_whose_disk_is_rolled_back_gets_its_lost_writes_again() {
+    soak::needs!(Python);
+    tell(&["rolled_back_standby"]);
+}
+
+#[test]
 fn a_slow_full_or_lost_standby_stops_no_write_and_catches_up() {
     soak::needs!(Python);
     tell(&["ailing_standby"]);

@@ -350,7 +350,10 @@ async fn a_standby_that_serves_no_tables_lacks_all_of_them() {
     let progress = pair.step().await.expect("sent");
     assert!(progress.complete_at.is_some() && progress.missing.is_empty());
     pair.primary.create("music", None).await;
-    assert_eq!(pair.step().await.expect("sent").missing[0].count, Some(1));
+    for _ in 0..3 {
+        assert_eq!(pair.step().await.expect("sent").missing[0].count, Some(1));
+    }
+    assert_eq!(pair.weather.calls.load(Ordering::Relaxed), 1);
     let state = control::SITE_TABLES.key(&[]).expect("a key");
     assert_eq!(pair.standby.kv.get(&state).await.expect("read"), None);
     pair.standby.enter(PartMode::Leading).await;

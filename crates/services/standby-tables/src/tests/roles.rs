@@ -63,6 +63,26 @@ async fn a_switchover_fences_the_primary_and_needs_no_copy() {
 }
 
 #[tokio::test]
+async fn a_standby_that_is_ahead_of_its_primary_keeps_its_tables_and_follows_again() {
+    let mut pair = Pair::new([Plain, Plain]).await;
+    pair.primary.create("music", None).await;
+    for number in 0..20 {
+        pair.primary.put("music", row("a", number)).await;
+    }
+    pair.settle().await;
+    // The same seed gives the same log, as it was before these writes.
+    pair.primary = Pair::new([Plain, Plain]).await.primary;
+    pair.primary.restart();
+    assert!(pair.settle().await);
+    // The next table must not get the id of the lost one.
+    pair.primary.runtime.entropy.u128();
+    pair.primary.create("books", None).await;
+    pair.settle().await;
+    assert_eq!(pair.standby.names().await, ["books"]);
+    assert_eq!(kept_names(&pair.standby).await, ["music Unsent"]);
+}
+
+#[tokio::test]
 async fn a_rejoin_sets_aside_only_the_tables_with_unsent_changes() {
     let mut pair = Pair::new([Plain, Sliced]).await;
     for table in ["books", "films", "music"] {

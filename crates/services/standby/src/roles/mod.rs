@@ -3,8 +3,8 @@
 //! A site changes only its own standing. It reads that, asks for the other's, decides, and commits under a guard on what it has
 //! read. So both standings held at one moment, and a late or repeated message has no effect.
 //!
-//! Two marks reveal a site whose metadata went back. The *history* changes with each restore. The *beat* is a counter that the
-//! primary raises only after the standby has stored it, so the standby's is the same or one less, unless disks were rolled back.
+//! Two things reveal a site whose metadata went back. The *history* changes with each restore. After a rollback of its disks, a
+//! site lacks a *serial* that the other has received from it (`serials.rs`).
 
 mod orders;
 #[cfg(test)]
@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use tenancy::site::SiteRole;
 
 use crate::part::PartMode;
+use crate::serials::Serials;
 pub use orders::OrderRefusal;
 
 /// One site's place in its pair. Sites tell each other all of it.
@@ -26,6 +27,9 @@ pub(crate) struct SiteStanding {
     pub(crate) keep_deleted_seconds: u64,
     /// This store's restore epoch. It is read, not stored.
     pub(crate) history: u64,
+    /// Those of this copy. They have a record of their own, because each call changes them.
+    #[serde(default)]
+    pub(crate) serials: Serials,
     pub(crate) state: PairState,
 }
 
@@ -36,13 +40,15 @@ pub(crate) struct PairState {
     pub(crate) leads_odd_epochs: bool,
     /// Whether all parts are in the mode of this standing.
     pub(crate) is_settled: bool,
-    pub(crate) beat: u64,
     /// This store's history when it last agreed with the primary.
     pub(crate) own_history: u64,
     /// The primary's history that a standby follows.
     pub(crate) primary_history: u64,
     /// Set at a standby whose state is unknown: the primary must begin a copy with a higher number.
     pub(crate) wants_copy_above: Option<u64>,
+    /// The primary's point when this standby last asked for a copy.
+    #[serde(default)]
+    pub(crate) primary_at_request: SitePoint,
     /// Set at a standby whose primary went back, until an operator chooses.
     pub(crate) refuses_primary: bool,
     /// Set after a promotion that the other site can learn of: it must stop before this one leads.
@@ -50,6 +56,13 @@ pub(crate) struct PairState {
     /// The time limit of a switchover under way.
     pub(crate) handover_limit_ms: Option<u64>,
     pub(crate) is_leaving: bool,
+}
+
+/// A point in a site's life. It never falls, unless the site goes back.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct SitePoint {
+    copy: u64,
+    sent: u64,
 }
 
 /// The leader's own observations.
@@ -60,7 +73,6 @@ pub(crate) struct LeaderFacts {
     pub(crate) is_drained: bool,
     /// The switchover has passed its time limit.
     pub(crate) is_overdue: bool,
-    pub(crate) is_beat_due: bool,
 }
 
 /// The numbers under which a primary calls its standby.
@@ -69,7 +81,6 @@ pub(crate) struct CallTerms {
     pub(crate) epoch: u64,
     pub(crate) copy: u64,
     pub(crate) history: u64,
-    pub(crate) beat: u64,
 }
 
 impl SiteStanding {
@@ -78,16 +89,24 @@ impl SiteStanding {
         let state = PairState {
             leads_odd_epochs: true,
             is_settled: false,
-            beat: 1,
             own_history: history,
             primary_history: history,
             wants_copy_above: None,
+            primary_at_request: SitePoint::default(),
             refuses_primary: false,
             awaits_fence: false,
             handover_limit_ms: None,
             is_leaving: false,
         };
-        Self { role: SiteRole::Primary, epoch: 1, copy: 1, keep_deleted_seconds, history, state }
+        Self {
+            role: SiteRole::Primary,
+            epoch: 1,
+            copy: 1,
+            keep_deleted_seconds,
+            history,
+            serials: Serials::default(),
+            state,
+        }
     }
 
     /// An empty site that becomes the standby of `primary`.
@@ -102,7 +121,11 @@ impl SiteStanding {
 
     pub(crate) fn terms(&self) -> CallTerms {
         let Self { epoch, copy, history, .. } = *self;
-        CallTerms { epoch, copy, history, beat: self.state.beat }
+        CallTerms { epoch, copy, history }
+    }
+
+    fn point(&self) -> SitePoint {
+        SitePoint { copy: self.copy, sent: self.serials.sent }
     }
 
     /// Whether this site is the source of changes.
@@ -151,14 +174,22 @@ impl SiteStanding {
             && !self.state.refuses_primary
     }
 
-    /// Whether this is a standby that has all that a primary with `terms` has sent to it.
+    /// Whether this is the standby of a primary with `terms`. Unless the serials have a gap, it has all that it has confirmed.
     pub(crate) fn follows(&self, terms: CallTerms) -> bool {
         self.is_sound_standby()
             && self.epoch == terms.epoch
             && self.copy == terms.copy
             && self.state.primary_history == terms.history
-            // A call can be overtaken by the next beat.
-            && self.state.beat.abs_diff(terms.beat) <= 1
+    }
+
+    /// Whether this site's disks went back, by the evidence of `witness`. Its `sent` must have been read after `witness`.
+    pub(crate) fn lacks_serial_known_to(&self, witness: &Self) -> bool {
+        self.copy == witness.copy && self.serials.sent < witness.serials.received
+    }
+
+    /// Whether the serials show that the disks of either site went back.
+    pub(crate) fn has_gap_with(&self, other: &Self) -> bool {
+        self.lacks_serial_known_to(other) || other.lacks_serial_known_to(self)
     }
 
     /// Whether this site applies a part's call that has `terms`.
@@ -173,20 +204,20 @@ impl SiteStanding {
             SiteRole::HandingOver => true,
             SiteRole::Standby | SiteRole::TakingOver | SiteRole::Replaced => false,
         };
-        is_recording && other.admits(self.terms()) && other.state.beat <= self.state.beat
+        is_recording && other.admits(self.terms())
     }
 
-    /// Whether `other` has passed its role to this standby, which has yet to take it.
+    /// Whether `other` has passed its role to this standby, which takes it unless the serials have a gap.
     pub(crate) fn is_handed_role_by(&self, other: &Self) -> bool {
         self.is_sound_standby()
             && other.role == SiteRole::Standby
             && other.epoch == self.epoch + 1
             && other.copy == self.copy
-            && other.state.beat == self.state.beat
             && other.state.primary_history == self.history
     }
 
-    /// The next standing, if it differs. `other` was read after `self`; it is `None` if the other site did not answer.
+    /// The next standing, if it differs. `other` was read after `self`, but before the `sent` of `self`. It is `None` if the other
+    /// site did not answer.
     pub(crate) fn decide(&self, other: Option<&Self>, facts: LeaderFacts) -> Option<Self> {
         if self.state.is_leaving {
             return None;
@@ -194,7 +225,7 @@ impl SiteStanding {
         let next = match (self.role, other) {
             (SiteRole::Standby, Some(other)) => self.as_standby(other),
             (_, Some(other)) if other.epoch > self.epoch => self.replaced_in(other.epoch),
-            (SiteRole::Primary, Some(other)) => self.as_primary(other, facts),
+            (SiteRole::Primary, Some(other)) => self.as_primary(other),
             (SiteRole::HandingOver, _) => self.handing_over(other, facts),
             (SiteRole::TakingOver, Some(other)) => self.taking_over(other),
             (SiteRole::Replaced, _) | (_, None) => return None,
@@ -222,25 +253,21 @@ impl SiteStanding {
         Self { epoch, ..self.in_role(SiteRole::Replaced) }
     }
 
-    fn as_primary(&self, other: &Self, facts: LeaderFacts) -> Self {
+    fn as_primary(&self, other: &Self) -> Self {
         let mut next = self.clone();
-        if let Some(floor) = other.state.wants_copy_above {
-            if other.epoch == self.epoch && other.state.primary_history == self.history {
-                next.copy = self.copy.max(floor + 1);
-            }
-        } else if facts.is_beat_due && self.is_beat_stored_by(other) {
-            next.state.beat += 1;
+        if let Some(floor) = other.state.wants_copy_above
+            && other.epoch == self.epoch
+            && other.state.primary_history == self.history
+        {
+            next.copy = self.copy.max(floor + 1);
         }
         next
     }
 
-    fn is_beat_stored_by(&self, other: &Self) -> bool {
-        other.admits(self.terms()) && other.state.beat == self.state.beat
-    }
-
     fn handing_over(&self, other: Option<&Self>, facts: LeaderFacts) -> Self {
         let is_ready = self.state.is_settled && facts.is_drained;
-        match other.filter(|other| is_ready && self.is_beat_stored_by(other)) {
+        let has_all = |other: &Self| other.admits(self.terms()) && !self.has_gap_with(other);
+        match other.filter(|other| is_ready && has_all(other)) {
             // The point of no return.
             Some(other) => {
                 let mut next = self.in_role(SiteRole::Standby);
@@ -264,15 +291,21 @@ impl SiteStanding {
     }
 
     fn as_standby(&self, other: &Self) -> Self {
-        if self.is_handed_role_by(other) {
+        if self.is_handed_role_by(other) && !self.has_gap_with(other) {
             return Self { epoch: other.epoch, ..self.in_role(SiteRole::TakingOver) };
         }
         let mut next = self.clone();
         if !other.leads() {
             return next;
         }
+        // A standby that wants another copy has given up the present one, with its serials.
+        let is_in_copy = self.state.wants_copy_above.is_none();
+        let least_point = match is_in_copy {
+            true => SitePoint { copy: self.copy, sent: self.serials.received },
+            false => self.state.primary_at_request,
+        };
         let has_primary_gone_back = other.history != self.state.primary_history
-            || other.state.beat < self.state.beat
+            || other.point() < least_point
             || other.epoch < self.epoch;
         if has_primary_gone_back || self.state.refuses_primary {
             next.state.refuses_primary = true;
@@ -281,7 +314,7 @@ impl SiteStanding {
             return next;
         }
         let has_missed_something = self.history != self.state.own_history
-            || other.state.beat > self.state.beat + 1
+            || (is_in_copy && self.lacks_serial_known_to(other))
             || other.epoch > self.epoch;
         match self.state.wants_copy_above {
             _ if has_missed_something => next.begin_following(other),
@@ -291,7 +324,6 @@ impl SiteStanding {
                 next.copy = other.copy;
                 next.keep_deleted_seconds = other.keep_deleted_seconds;
                 next.state.wants_copy_above = None;
-                next.state.beat = other.state.beat;
             }
         }
         next
@@ -300,10 +332,10 @@ impl SiteStanding {
     /// Accepts `primary` as it is, and asks it for a copy whose number neither site has used.
     fn begin_following(&mut self, primary: &Self) {
         self.epoch = primary.epoch;
-        self.state.beat = primary.state.beat;
         self.state.own_history = self.history;
         self.state.primary_history = primary.history;
         self.state.refuses_primary = false;
+        self.state.primary_at_request = primary.point();
         self.state.wants_copy_above = Some(self.copy.max(primary.copy));
     }
 }

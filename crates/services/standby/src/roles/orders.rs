@@ -73,7 +73,8 @@ impl SiteStanding {
             if other.leads() && !self.state.refuses_primary {
                 return Err(OrderRefusal::PrimaryAnswers);
             }
-            if self.is_handed_role_by(other) || other.is_handed_role_by(self) {
+            let is_passing = self.is_handed_role_by(other) || other.is_handed_role_by(self);
+            if is_passing && !self.has_gap_with(other) {
                 return Err(OrderRefusal::Changing);
             }
         }

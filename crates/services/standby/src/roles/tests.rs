@@ -1,6 +1,6 @@
 //! Two sites under kills, a cut line, late answers, restores and operators' orders at any step.
 //!
-//! The judge is a ledger of writes that knows nothing of epochs, copies or beats.
+//! The judge is a ledger of writes that knows nothing of epochs, copies or serials.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,6 +9,7 @@ use runtime::{Entropy, SimEntropy};
 
 use super::*;
 use crate::report::{LossReport, PartReport};
+use crate::serials::CallSerials;
 
 /// Each write is named by the moment at which it was acknowledged.
 type Writes = BTreeSet<u64>;
@@ -50,6 +51,8 @@ struct ModelSite {
     backups: Vec<Disks>,
     attempts: Vec<Attempt>,
     sends: Option<CallTerms>,
+    /// Whether the standby has shown this process that it has no later serial.
+    is_confirmed: bool,
     complete_at: Option<u64>,
     /// The moment at which the leader first saw this revision frozen.
     frozen: Option<(u64, u64)>,
@@ -60,6 +63,7 @@ struct ModelSite {
 struct PartCall {
     from: usize,
     terms: CallTerms,
+    serials: CallSerials,
     sent_at: u64,
     writes: Writes,
 }
@@ -71,6 +75,7 @@ struct Tally {
     promotions: u64,
     rejoins: u64,
     refusals: u64,
+    rollbacks: u64,
     stated_losses: u64,
 }
 
@@ -108,12 +113,21 @@ impl ModelSite {
             reported_at: 0,
         };
         let attempts = Vec::new();
-        Self { disks, backups: Vec::new(), attempts, sends: None, complete_at: None, frozen: None }
+        Self {
+            disks,
+            backups: Vec::new(),
+            attempts,
+            sends: None,
+            is_confirmed: false,
+            complete_at: None,
+            frozen: None,
+        }
     }
 
     fn kill(&mut self) {
         self.attempts.clear();
         self.sends = None;
+        self.is_confirmed = false;
         self.complete_at = None;
         self.frozen = None;
     }
@@ -175,13 +189,11 @@ impl World {
     }
 
     fn begin(&mut self, at: usize, act: Act, is_overdue: bool) {
-        let is_beat_due = self.below(2) == 0;
         let site = &mut self.sites[at];
         let Disks { standing: own, revision, .. } = site.disks.clone();
-        let is_current =
-            |terms: CallTerms| CallTerms { beat: own.state.beat, ..terms } == own.terms();
-        if !site.sends.is_some_and(is_current) || !own.leads() {
+        if site.sends != Some(own.terms()) || !own.leads() {
             site.sends = None;
+            site.is_confirmed = false;
             site.complete_at = None;
         }
         let is_frozen = own.role == SiteRole::HandingOver && own.state.is_settled;
@@ -189,7 +201,7 @@ impl World {
         site.frozen = known.or(is_frozen.then_some((revision, self.now)));
         let complete_at = site.complete_at;
         let is_drained = site.frozen.zip(complete_at).is_some_and(|((_, at), it)| it > at);
-        let facts = LeaderFacts { is_drained, is_overdue, is_beat_due };
+        let facts = LeaderFacts { is_drained, is_overdue };
         let asked_at = self.now;
         site.attempts.push(Attempt {
             act,
@@ -214,6 +226,8 @@ impl World {
         if attempt.revision != self.sites[at].disks.revision {
             return;
         }
+        let serials = self.standing(at).serials;
+        attempt.own.serials.sent = serials.sent;
         let other = answer.as_ref().map(|(other, _)| other);
         let own = &attempt.own;
         let next = match attempt.act {
@@ -225,7 +239,8 @@ impl World {
             Act::Promote => own.promote(other).ok(),
             Act::Rejoin => other.and_then(|other| own.rejoin(other).ok()),
         };
-        if let Some(next) = next {
+        if let Some(mut next) = next {
+            next.serials = if next.copy == own.copy { serials } else { Serials::default() };
             self.judge_change(at, &attempt, other, &next);
             self.sites[at].disks.standing = next;
             self.sites[at].disks.revision += 1;
@@ -285,18 +300,26 @@ impl World {
     }
 
     fn send(&mut self, from: usize) {
-        let site = &self.sites[from];
-        if let Some(terms) = site.sends {
+        let own = self.standing(from);
+        let confirms = !self.is_cut && !own.lacks_serial_known_to(self.standing(1 - from));
+        let Some(terms) = self.sites[from].sends.filter(|it| it.copy == own.copy) else { return };
+        let site = &mut self.sites[from];
+        site.is_confirmed |= confirms;
+        if site.is_confirmed {
+            site.disks.standing.serials.sent += 1;
+            let Serials { sent, received, .. } = site.disks.standing.serials;
+            let serials = CallSerials { serial: sent, oldest_open: 0, received };
             let writes = site.disks.writes.clone();
-            self.calls.push(PartCall { from, terms, sent_at: self.now, writes });
+            self.calls.push(PartCall { from, terms, serials, sent_at: self.now, writes });
         }
     }
 
     fn deliver(&mut self, call: PartCall, is_answered: bool) {
-        let PartCall { from, terms, sent_at, writes } = call;
+        let PartCall { from, terms, serials, sent_at, writes } = call;
         let to = 1 - from;
         let disks = &mut self.sites[to].disks;
-        if self.is_cut || !disks.standing.admits(terms) || sent_at < self.applied_at[to] {
+        let is_admitted = disks.standing.admits(terms) && disks.standing.serials.admit(serials);
+        if self.is_cut || !is_admitted || sent_at < self.applied_at[to] {
             return;
         }
         assert_eq!(disks.mode, PartMode::Following);
@@ -307,30 +330,37 @@ impl World {
         );
         assert!(!prunes || self.has_given_up_writes, "the standby lost a write");
         disks.writes = writes;
+        let stored = &mut disks.standing.serials;
+        *stored = stored.merged(Serials::receiving(serials));
+        stored.sent += 1;
+        let reply_serial = stored.sent;
         self.applied_at[to] = sent_at;
-        self.went_back[to] = false;
+        // The sites are equal again.
+        self.went_back = [false; 2];
         let sender = &mut self.sites[from];
-        let is_same = |it: CallTerms| CallTerms { beat: terms.beat, ..it } == terms;
-        if is_answered && sender.sends.is_some_and(is_same) {
+        if is_answered && sender.sends == Some(terms) && sender.disks.standing.copy == terms.copy {
+            sender.disks.standing.serials.received = reply_serial;
             sender.complete_at = Some(sent_at);
         }
     }
 
-    /// A restore changes the history. A rollback of the disks does not, and is noticed if it undoes two beats.
+    /// A restore changes the history. A rollback of the disks does not, and may be of any length.
     fn go_back(&mut self, at: usize, is_restore: bool) {
         let count = self.sites[at].backups.len();
         if count == 0 {
             return;
         }
         let mut disks = self.sites[at].backups[self.below(count)].clone();
-        let beats = [0, 1].map(|at| self.standing(at).state.beat);
-        let is_noticed = beats.iter().all(|beat| disks.standing.state.beat + 2 <= *beat);
         // If both go back unmarked, no site is left that could notice.
-        if !is_restore && (!is_noticed || self.has_given_up_writes) {
+        if !is_restore && self.has_given_up_writes {
             return;
         }
         if is_restore {
             disks.standing.history = self.now;
+        } else {
+            self.tally.rollbacks += 1;
+            // No connection outlasts the restart.
+            self.calls.clear();
         }
         disks.revision = self.sites[at].disks.revision + 1;
         self.sites[at].disks = disks;
@@ -389,7 +419,8 @@ impl World {
     }
 
     fn primary_in_step(&self) -> Option<usize> {
-        (0..2).find(|at| self.standing(*at).may_send_to(self.standing(1 - at)))
+        let has_gap = self.standing(0).has_gap_with(self.standing(1));
+        (0..2).find(|at| self.standing(*at).may_send_to(self.standing(1 - at)) && !has_gap)
     }
 
     /// Each write of the primary that is older than a stated loss is at the standby.
@@ -473,4 +504,5 @@ fn switchovers_under_kills_and_a_bad_line_keep_one_writer_and_every_write() {
 fn promotions_and_restores_never_prune_a_standby_without_an_operator() {
     let tally = search(true);
     assert!(tally.promotions > 100 && tally.rejoins > 100 && tally.refusals > 100, "{tally:?}");
+    assert!(tally.rollbacks > 30, "{tally:?}");
 }

@@ -262,7 +262,8 @@ fn unsent(state: &SiteState, beginning: &Beginning) -> Unsent {
         });
         let is_same_history =
             position.log == beginning.log.id && (position.copy == beginning.copy || is_confirmed);
-        return if is_same_history { Unsent::Nothing } else { Unsent::Unknown };
+        let is_ahead = position.through > beginning.newest;
+        return if is_same_history && !is_ahead { Unsent::Nothing } else { Unsent::Unknown };
     }
     match state.log.zip(beginning.log.base) {
         Some((own, base)) if own.id == base.log && own.floor <= base.through => {

@@ -1,13 +1,14 @@
 """Pairs that meet bad input. The arguments name the stories."""
 
 import base64
+import contextlib
 import datetime
 import hashlib
 import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 from harness.sigv4 import Identity
 from suites.operate.operator_model.machine import eventually, expect
@@ -16,7 +17,7 @@ from .client import Client, Refused, texts
 from .ledger import ROOT, Fact, describe
 from .pair import Pair, two_sites
 from .round import Round, lost
-from .site import Shape
+from .site import Shape, Site
 from .survey import RESCUED, Survey
 from .work import TRAFFIC_BUCKET, Work
 
@@ -174,21 +175,37 @@ def restored_sites(pair: Pair) -> None:
     round.settle()
 
 
+@contextlib.contextmanager
+def rolled_back(site: Site) -> Iterator[None]:
+    """After the block, the site is killed, and starts from a snapshot of its disk from before the block."""
+    (drive,) = site.machines[0].drives
+    snapshot = site.home / "snapshot"
+    site.stop()
+    subprocess.run(["cp", "-a", "--sparse=always", drive, snapshot], check=True)
+    site.start()
+    yield
+    site.kill()
+    shutil.rmtree(drive)
+    snapshot.rename(drive)
+    site.start()
+
+
+def rolled_back_standby(pair: Pair) -> None:
+    """It loses writes as soon as it has confirmed them, and gets them again."""
+    round = paired(pair)
+    with rolled_back(pair.standby):
+        write_some(round.work())
+        pair.catch_up()
+    round.settle()
+
+
 def rolled_back_primary(pair: Pair) -> None:
     """Its disk returns to a snapshot. The operator accepts that, and the standby sets the later writes aside."""
     round = paired(pair)
-    machine = pair.primary.machines[0]
-    snapshot = pair.folder / "snapshot"
-    pair.primary.stop()
-    subprocess.run(["cp", "-a", "--sparse=always", machine.drives[0], snapshot], check=True)
     earlier = round.ledger.state()
-    pair.primary.start()
-    write_some(round.work())
-    round.settle()
-    pair.primary.kill()
-    shutil.rmtree(machine.drives[0])
-    snapshot.rename(machine.drives[0])
-    pair.primary.start()
+    with rolled_back(pair.primary):
+        write_some(round.work())
+        round.settle()
     expect_refusal_of_the_primary(round)
 
     later = round.ledger.state()
@@ -368,6 +385,7 @@ STORIES: dict[str, Callable[[Pair], None]] = {
         foreign_primaries,
         restored_sites,
         rolled_back_primary,
+        rolled_back_standby,
         ailing_standby,
         deletions,
         things_that_stay,

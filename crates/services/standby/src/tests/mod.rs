@@ -1,5 +1,7 @@
 //! Two sites with their workers, on stores in memory and a simulated clock. A part's data is one number.
 
+mod rollbacks;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -22,6 +24,7 @@ use super::*;
 const A: &str = "https://a.example";
 const B: &str = "https://b.example";
 const C: &str = "https://c.example";
+const SLOW_CALL_SECONDS: u64 = 20;
 
 struct NumberPart {
     clock: Arc<dyn Clock>,
@@ -115,6 +118,8 @@ struct Network {
     sites: Mutex<BTreeMap<&'static str, LocalSite>>,
     is_cut: AtomicBool,
     loses_reply_to_offer: AtomicBool,
+    /// A call with this body takes [`SLOW_CALL_SECONDS`] to arrive.
+    slow_body: Mutex<Option<Bytes>>,
 }
 
 #[async_trait::async_trait]
@@ -123,6 +128,9 @@ impl SiteTransport for Network {
         let (origin, path) = url.split_at(A.len());
         let site = self.sites.lock().get(origin).cloned();
         let site = site.filter(|_| !self.is_cut.load(Ordering::SeqCst)).ok_or("no route")?;
+        if self.slow_body.lock().as_ref() == Some(&body) {
+            site.sleep(Duration::from_secs(SLOW_CALL_SECONDS)).await;
+        }
         let head = CallHead::parse(path, &headers).unwrap();
         Ok(match head.kind() {
             CallKind::Identify => site.identify(&head),
