@@ -49,6 +49,9 @@ pub(crate) struct PairState {
     /// The primary's point when this standby last asked for a copy.
     #[serde(default)]
     pub(crate) primary_at_request: SitePoint,
+    /// This site's point before its last promotion, which began a copy with new serials.
+    #[serde(default)]
+    pub(crate) promoted_at: SitePoint,
     /// Set at a standby whose primary went back, until an operator chooses.
     pub(crate) refuses_primary: bool,
     /// Set after a promotion that the other site can learn of: it must stop before this one leads.
@@ -93,6 +96,7 @@ impl SiteStanding {
             primary_history: history,
             wants_copy_above: None,
             primary_at_request: SitePoint::default(),
+            promoted_at: SitePoint::default(),
             refuses_primary: false,
             awaits_fence: false,
             handover_limit_ms: None,
@@ -126,6 +130,12 @@ impl SiteStanding {
 
     fn point(&self) -> SitePoint {
         SitePoint { copy: self.copy, sent: self.serials.sent }
+    }
+
+    /// Whether this site has passed `point`. A promotion does not make up for the serials that it lacked then.
+    fn has_reached(&self, point: SitePoint) -> bool {
+        let promoted_at = self.state.promoted_at;
+        self.point() >= point && (promoted_at.copy != point.copy || promoted_at >= point)
     }
 
     /// Whether this site is the source of changes.
@@ -305,7 +315,7 @@ impl SiteStanding {
             false => self.state.primary_at_request,
         };
         let has_primary_gone_back = other.history != self.state.primary_history
-            || other.point() < least_point
+            || !other.has_reached(least_point)
             || other.epoch < self.epoch;
         if has_primary_gone_back || self.state.refuses_primary {
             next.state.refuses_primary = true;

@@ -84,6 +84,7 @@ impl SiteStanding {
             next.epoch += 1;
         }
         next.copy += 1;
+        next.state.promoted_at = self.point();
         next.state.wants_copy_above = None;
         next.state.refuses_primary = false;
         next.state.awaits_fence = other.is_some();

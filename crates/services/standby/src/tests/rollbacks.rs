@@ -166,6 +166,25 @@ fn a_standby_that_went_back_takes_no_call_and_no_role() {
 }
 
 #[test]
+fn the_promotion_of_a_site_that_went_back_prunes_nothing() {
+    simulate(async |world| {
+        let [a, mut b] = world.pair().await;
+        let as_standby = b.snapshot().await;
+        a.handle().switch_over(None).await.unwrap();
+        b.replicate(2).await;
+        b.kill();
+        b.roll_back(as_standby).await;
+        b.start().await;
+        b.until_problem("neither site is the primary").await;
+        b.until_problem("the disks of this site were rolled back").await;
+        b.handle().promote(true).await.unwrap();
+        world.pass(20).await;
+        assert_eq!(a.number(), 2);
+        a.until_problem("went back in time").await;
+    });
+}
+
+#[test]
 fn a_slow_call_counts_however_many_overtake_it() {
     simulate(async |world| {
         let [a, b] = world.pair().await;
