@@ -59,9 +59,9 @@ fn an_empty_restored_or_foreign_primary_never_prunes_the_standby() {
 }
 
 #[test]
-fn a_standby_whose_disk_is_rolled_back_gets_its_lost_writes_again() {
+fn the_rollback_of_one_site_loses_no_write_that_either_site_has() {
     soak::needs!(Python);
-    tell(&["rolled_back_standby"]);
+    tell(&["rolled_back_standby", "writes_after_a_rollback"]);
 }
 
 #[test]

@@ -384,6 +384,13 @@ impl Pair {
         panic!("the standby does not catch up");
     }
 
+    /// Settles, and lets the primary store the standby's position, which otherwise takes a second.
+    pub(super) async fn confirm(&mut self) {
+        self.settle().await;
+        self.primary.restart();
+        self.settle().await;
+    }
+
     pub(super) async fn switch_over(&mut self) {
         self.primary.enter(PartMode::Frozen).await;
         self.settle().await;

@@ -89,7 +89,7 @@ async fn a_rejoin_sets_aside_only_the_tables_with_unsent_changes() {
         pair.primary.create(table, None).await;
         pair.primary.put(table, row("a", 1)).await;
     }
-    pair.settle().await;
+    pair.confirm().await;
     pair.primary.put("music", row("unsent", 2)).await;
     pair.primary.create("notes", None).await;
     pair.fail_over().await;
@@ -118,6 +118,32 @@ async fn a_rejoin_sets_aside_only_the_tables_with_unsent_changes() {
     }
     pair.check().await;
     assert_eq!(pair.standby.records(super::ITEM).await.len(), 4);
+}
+
+#[tokio::test]
+async fn a_rejoin_keeps_what_a_primary_wrote_after_it_went_back() {
+    // The seed is fixed, so each call gives the same primary.
+    let snapshot = async || {
+        let mut pair = Pair::new([Plain, Plain]).await;
+        pair.primary.create("books", None).await;
+        pair.primary.create("music", None).await;
+        pair.confirm().await;
+        pair
+    };
+    let mut pair = snapshot().await;
+    for number in 0..20 {
+        pair.primary.put("music", row("sent", number)).await;
+    }
+    pair.settle().await;
+    pair.primary = snapshot().await.primary;
+    pair.primary.put("music", row("unsent", 1)).await;
+    pair.fail_over().await;
+    pair.settle().await;
+    assert_eq!(pair.standby.rows("music").await, Some(rows([row("sent", 19)])));
+    assert_eq!(kept_names(&pair.standby).await, ["music Unsent"]);
+    let music = kept(&pair.standby).await.remove(0);
+    pair.standby.part.recover(&music, "former").await.expect("recovered");
+    assert_eq!(pair.standby.rows("former").await, Some(rows([row("unsent", 1)])));
 }
 
 #[tokio::test]

@@ -265,12 +265,16 @@ fn unsent(state: &SiteState, beginning: &Beginning) -> Unsent {
         let is_ahead = position.through > beginning.newest;
         return if is_same_history && !is_ahead { Unsent::Nothing } else { Unsent::Unknown };
     }
-    match state.log.zip(beginning.log.base) {
-        Some((own, base)) if own.id == base.log && own.floor <= base.through => {
-            Unsent::After(base.through)
-        }
-        _ => Unsent::Unknown,
+    let logs = state.log.zip(beginning.log.base);
+    let Some((own, base)) = logs.filter(|(own, base)| own.id == base.log) else {
+        return Unsent::Unknown;
+    };
+    let mut shared = base.through;
+    // Under another `copy`, this site may have gone back, and given other commits the revisions that it had sent.
+    if base.copy != beginning.copy {
+        shared = shared.min(own.confirmed.map_or(own.start, |confirmed| confirmed.through));
     }
+    if own.floor <= shared { Unsent::After(shared) } else { Unsent::Unknown }
 }
 
 /// The state of a site whose visible tables are at `position`. It needs its own former log no more.

@@ -220,6 +220,28 @@ def rolled_back_primary(pair: Pair) -> None:
     assert pair.standby.ask("site", "kept")["kept"] == []
 
 
+def writes_after_a_rollback(pair: Pair) -> None:
+    """The operator goes on with the standby's data, and the primary sets aside what it took after its rollback."""
+    round = paired(pair)
+    table = round.work().create_table()
+    round.settle()
+    with rolled_back(pair.primary):
+        for _ in range(30):
+            round.work().put_item(table, "sent")
+        round.settle()
+    sent = round.ledger.state()
+    round.work().put_item(table, "unsent")
+    unsent = lost(round.ledger.state(), sent)
+    assert unsent, "the primary took no write"
+    round.ledger.begin_again(sent)
+    expect_refusal_of_the_primary(round)
+    pair.standby.ask("site", "promote", "--yes")
+    pair.exchange_roles()
+    pair.standby.ask("site", "rejoin", "--yes")
+    round.settle()
+    round.expect_kept("unsent", unsent)
+
+
 def ailing_standby(pair: Pair) -> None:
     """It hangs, is full, and is down. Each write of the primary must succeed at its first attempt."""
     round = paired(pair)
@@ -386,6 +408,7 @@ STORIES: dict[str, Callable[[Pair], None]] = {
         restored_sites,
         rolled_back_primary,
         rolled_back_standby,
+        writes_after_a_rollback,
         ailing_standby,
         deletions,
         things_that_stay,
