@@ -220,7 +220,7 @@ fn rollback_problem(site: &SiteRecord, own: &SiteStanding, report: &LossReport) 
         true => {
             "if this lasts, check that the standby reaches the primary, and that its worker `site` is not paused"
         }
-        false => "a promotion of that site gives up the changes that it has lost",
+        false => "promote the site that was not rolled back",
     };
     Some(format!("the disks of {place} were rolled back, so no changes are sent: {remedy}"))
 }

@@ -167,7 +167,9 @@ impl LeaderTenure {
             self.tend_senders(pair, other);
         }
         if let Some(next) = own.decide(other.as_ref(), facts) {
-            self.site.advance(pair, &next).await?;
+            if self.site.advance(pair, &next).await? {
+                warn_of_setback(own, &next);
+            }
             return Ok(self.after_change());
         }
         if own.role == SiteRole::HandingOver {
@@ -326,6 +328,19 @@ impl LeaderTenure {
             self.stored = Some(StoredReport { report, stored_at: now });
         }
         Ok(())
+    }
+}
+
+fn warn_of_setback(former: &SiteStanding, next: &SiteStanding) {
+    if next.state.refuses_primary && !former.state.refuses_primary {
+        tracing::warn!(
+            "the primary was restored or went back in time, so this standby refuses its changes: see `undercroft site status`"
+        );
+    }
+    if next.state.wants_copy_above.is_some() && former.state.wants_copy_above.is_none() {
+        tracing::warn!(
+            "this standby was restored, went back in time or missed a promotion, so the primary compares everything again"
+        );
     }
 }
 

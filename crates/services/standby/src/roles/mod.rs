@@ -268,6 +268,8 @@ impl SiteStanding {
         if let Some(floor) = other.state.wants_copy_above
             && other.epoch == self.epoch
             && other.state.primary_history == self.history
+            // A new copy would hide that this site went back.
+            && self.has_reached(other.state.primary_at_request)
         {
             next.copy = self.copy.max(floor + 1);
         }

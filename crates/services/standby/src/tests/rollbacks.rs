@@ -105,8 +105,12 @@ fn a_standby_that_awaits_a_new_copy_refuses_a_primary_that_goes_back_meanwhile()
         a.workers = None;
         b.restore(2).await;
         world.pass(5).await;
+        // The primary looks first.
+        b.workers = None;
         a.roll_back(snapshot).await;
         a.start().await;
+        world.pass(5).await;
+        b.start().await;
         world.pass(20).await;
         assert_eq!(b.number(), 2);
         b.until_problem("went back in time").await;
