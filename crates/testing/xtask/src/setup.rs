@@ -18,8 +18,9 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, bail};
 
 /// Debian packages, each with one of its programs and an argument that makes the program succeed at once.
-const PROGRAMS: [(&str, &str, &str); 12] = [
+const PROGRAMS: [(&str, &str, &str); 13] = [
     ("chromium", "chromium", "--version"),
+    ("chromium-headless-shell", "chromium-headless-shell", "--version"),
     ("curl", "curl", "--version"),
     ("iproute2", "ip", "-V"),
     ("openssl", "openssl", "version"),

@@ -18,6 +18,9 @@ AXE = REPOSITORY / "node_modules/axe-core/axe.min.js"
 LOOKS: dict[str, tuple[Literal["light", "dark"], int, int]] = {"light": ("light", 1280, 800), "dark": ("dark", 1280, 800), "narrow": ("light", 390, 844)}
 # Browsers trust loopback as they trust HTTPS. Under this name, a page gets only what it gets on a plain LAN.
 PLAIN_HOST = "storage.test"
+WHOLE_BROWSER = "chromium"
+# The same engine without the browser's own interface and its viewer of PDFs. It needs about half the processor time.
+HEADLESS_SHELL = "chromium-headless-shell"
 FLAGS = ["--disable-gpu", "--no-proxy-server", f"--host-resolver-rules=MAP {PLAIN_HOST} 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]
 RUN_AXE = """async ([within, rules]) => {
   const options = {resultTypes: ["violations"], preload: false, iframes: false, ...(rules && {runOnly: rules})};
@@ -31,8 +34,8 @@ expect.set_options(timeout=LIMIT_S * 1000)
 
 
 @contextlib.contextmanager
-def launch() -> Iterator[Browser]:
-    program = shutil.which("chromium")
+def launch(preferred: str = HEADLESS_SHELL) -> Iterator[Browser]:
+    program = shutil.which(preferred) or shutil.which(WHOLE_BROWSER)
     assert program, "chromium is missing: run `cargo xtask setup`"
     # The path of Chromium's socket must be short, and the test's own folder may not be.
     with tempfile.TemporaryDirectory(dir="/tmp", ignore_cleanup_errors=True) as home, sync_playwright() as playwright:

@@ -60,12 +60,12 @@ def server(program: Path) -> Iterator[None]:
 def photograph(directory: Path, seconds: float) -> None:
     # These modules read the server's addresses when they are imported.
     from suites.console import samples
-    from harness.console.chromium import Tab, launch
+    from harness.console.chromium import WHOLE_BROWSER, Tab, launch
     from harness.console.harness import ROOT, link
 
     samples.fill()
     samples.make_traffic(seconds)
-    with launch() as browser:
+    with launch(WHOLE_BROWSER) as browser:
         tab = Tab(browser)
         tab.sign_in(ROOT)
         for name, path, height in [

@@ -31,7 +31,7 @@ class Objects(ConsoleCase):
         super().setUpClass()
         # As on a LAN without HTTPS, where browsers offer the least.
         cls.tab = chromium.Tab(
-            cls.enterClassContext(chromium.launch()),
+            cls.enterClassContext(chromium.launch(chromium.WHOLE_BROWSER)),
             CONSOLE.replace("//127.0.0.1", PLAIN),
         )
         cls.tab.sign_in(ROOT)
