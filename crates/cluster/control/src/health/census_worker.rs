@@ -102,7 +102,7 @@ impl Pass {
 
     /// Returns the number of blobs. A call that fails or is cancelled changes nothing.
     async fn read_page(&mut self, engine: &Engine) -> Result<u64, Failure> {
-        let PassConditions { domains, outage, .. } = &self.result.conditions;
+        let PassConditions { domains, outage, is_adopting, .. } = &self.result.conditions;
         let (blobs, next) = engine.live_blobs(self.from.as_ref()).await?;
         let mut unreadable = Vec::new();
         for blob in &blobs {
@@ -116,8 +116,12 @@ impl Pass {
             let is_whole = group.spread.shards == blob.location.geometry.total();
             self.result.lacking += u64::from(blob.has_task || !is_whole);
             let survives = group.spread.survives_machine_and_zone();
+            let is_crowded = is_whole && survives.contains(&false) && !is_adopting;
+            // Repair's own hint to rebalancing does not survive a kill, so the census repeats it.
+            let can_spread = is_crowded && engine.note_spread(&blob.location);
             for (exposure, survives) in self.result.exposure.iter_mut().zip(survives) {
                 let count = match blob.location.asked.geometry {
+                    _ if can_spread => &mut exposure.by_default,
                     // The whole copies of a small body only need to be moved.
                     Some(asked) if asked.data() > 1 || asked.parity() < 2 => &mut exposure.chosen,
                     _ => &mut exposure.by_default,

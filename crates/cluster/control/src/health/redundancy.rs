@@ -44,9 +44,9 @@ pub struct RedundancyReport {
 /// Blobs that would not survive the loss of one machine or zone.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Exposure {
-    /// Those with the default geometry.
+    /// Those with the default geometry, and those that rebalancing can spread.
     pub by_default: u64,
-    /// Those whose geometry an operator chose.
+    /// The others, whose geometry an operator chose.
     pub chosen: u64,
 }
 

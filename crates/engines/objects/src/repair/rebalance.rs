@@ -8,8 +8,8 @@
 //! on there after a restart. Copies that could not move are looked after by another pass: when a drive returns, and once in
 //! a while.
 //!
-//! A pass also begins when a sweep or a repair sees a blob that does not survive a machine or zone although it could. The
-//! first start after an upgrade asks for a sweep, so this finds the blobs of older releases, too.
+//! A pass also begins when a sweep, a repair or health's census sees a blob that does not survive a machine or zone although
+//! it could. Each start has a census, so this finds the blobs of older releases, and those whose hint a kill has lost.
 //!
 //! The leader runs the pass and re-encodes; all machines move shards for it ([`super::movers`]).
 //!

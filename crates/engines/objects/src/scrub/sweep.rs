@@ -251,7 +251,9 @@ impl Sweep {
         let mut note = |token, location| blobs.push((token, location));
         let next = engine.visit_blobs(round.from.as_ref(), self.size.get(), &mut note).await?;
         let count = blobs.len();
-        blobs.iter().for_each(|(_, blob)| engine.note_spread(blob));
+        for (_, blob) in &blobs {
+            engine.note_spread(blob);
+        }
         let Looked { losses, silent, away, error } =
             engine.losses(blobs, round.evidence, PATIENCE).await;
         if let Some(SweepPass { skipped, .. }) = &mut self.pass {

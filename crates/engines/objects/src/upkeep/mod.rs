@@ -282,11 +282,13 @@ impl Engine {
         }
     }
 
-    /// Tells rebalancing if it should spread this blob.
-    pub(crate) fn note_spread(&self, blob: &object_records::BlobLocation) {
-        if blob.is_exposed(&self.topology()) {
+    /// Tells rebalancing if it should spread this blob, and returns whether it should.
+    pub fn note_spread(&self, blob: &object_records::BlobLocation) -> bool {
+        let is_exposed = blob.is_exposed(&self.topology());
+        if is_exposed {
             self.inner.upkeep.saw_exposed.store(true, Ordering::Release);
         }
+        is_exposed
     }
 
     /// Whether the copies on `drive` count as lost for good: it is not in the layout, or out of it, or has been away

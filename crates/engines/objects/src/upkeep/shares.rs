@@ -41,8 +41,10 @@ pub(crate) struct Shares {
     /// Unset on a machine without peers.
     pub(crate) peers: OnceLock<Arc<dyn UpkeepPeers>>,
     assignment: Mutex<Option<RangeAssignment>>,
-    /// The revision and the field `exposed` of the last news.
-    heard: Mutex<(Option<Revision>, u64)>,
+    /// The revision of the last news.
+    heard: Mutex<Option<Revision>>,
+    /// The field `exposed` of the last news that this machine has read as the leader.
+    handled_exposed: Mutex<u64>,
     /// The margin in news that repair has yet to take.
     pub(crate) heard_margin: Mutex<Option<u8>>,
 }
@@ -183,17 +185,19 @@ impl Engine {
 
     fn hear_news(&self, news: &RepairNews, revision: Option<Revision>) {
         let upkeep = &self.inner.upkeep;
-        let (before, exposed) =
-            std::mem::replace(&mut *upkeep.shares.heard.lock(), (revision, news.exposed));
+        // Machines report exposed blobs while the leader restarts, so a new leader acts on earlier news too.
+        if self.leads() {
+            let handled =
+                std::mem::replace(&mut *upkeep.shares.handled_exposed.lock(), news.exposed);
+            upkeep.saw_exposed.fetch_or(handled != news.exposed, Ordering::AcqRel);
+        }
+        let before = std::mem::replace(&mut *upkeep.shares.heard.lock(), revision);
         if before == revision {
             return;
         }
         news.tokens.iter().for_each(|token| upkeep.repairs.hear(*token));
         *upkeep.shares.heard_margin.lock() = news.margin;
         upkeep.repair_filed.notify_one();
-        if exposed != news.exposed && self.leads() {
-            upkeep.saw_exposed.store(true, Ordering::Release);
-        }
     }
 }
 

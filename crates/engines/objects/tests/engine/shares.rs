@@ -8,10 +8,11 @@ use futures::FutureExt as _;
 use net::ShardTransport as _;
 use objects::*;
 use runtime::SimClock;
-use types::{DriveId, NodeId};
+use types::{DriveId, NodeId, StorageClass};
 
 use crate::hooked::{Fate, Hook, hooked};
 use crate::repair::{Crew, all_is_whole, blobs};
+use crate::spreading::{publish, three_machines, without_machine};
 use crate::support::*;
 
 const LOST: DriveId = DriveId::new(2);
@@ -151,6 +152,32 @@ async fn the_ranges_of_a_lost_machine_pass_to_the_others() {
     assert_eq!(fleet.engines.iter().map(Engine::held_ranges).collect::<Vec<_>>(), [0, 512, 512]);
     fleet.run("repair").await;
     all_is_whole(&world).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_leader_spreads_the_blobs_that_were_reported_before_its_turn() {
+    let world = three_machines().await;
+    world.use_format_3().await;
+    publish(&world);
+    let geometry = "4+2".parse().expect("valid");
+    world.engine.set_storage_class(&StorageClass::STANDARD, geometry, None).await.expect("set");
+    let fleet = Fleet::of(&world, 3).await;
+    Crew::of(&world.engine).run("rebalance").await;
+    without_machine(&world, 0, Box::pin(fill(&world, 1))).await;
+    let on_first_machine = async || {
+        let drives = blobs(&world).await[0].location.copy_drives();
+        drives.into_iter().filter(|drive| drive.get() <= 4).count()
+    };
+    assert_eq!(on_first_machine().await, 0);
+
+    assert!(fleet.engines[1].note_spread(&blobs(&world).await[0].location));
+    fleet.follow().await;
+    fleet.assign(2..3).await;
+    // A crew would request a pass.
+    let mut workers = fleet.engines[2].workers();
+    let worker = workers.iter_mut().find(|worker| worker.name() == "rebalance").expect("a worker");
+    while worker.step().await.expect("a step") == runtime::Progress::More {}
+    assert_eq!(on_first_machine().await, 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]

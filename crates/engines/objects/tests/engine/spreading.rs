@@ -18,7 +18,7 @@ fn drives_of(machine: u64) -> impl Iterator<Item = DriveId> {
 }
 
 /// Three machines of four drives, with the geometry of an older release: 8+2.
-async fn three_machines() -> World {
+pub async fn three_machines() -> World {
     let mut world = World::sized(12, |kv| kv).await;
     for drive in &mut world.layout.drives {
         drive.node = NodeId::new(drive.id.get().div_ceil(4));
@@ -27,7 +27,7 @@ async fn three_machines() -> World {
     world
 }
 
-fn publish(world: &World) {
+pub fn publish(world: &World) {
     assert!(world.engine.set_layout(world.layout.clone(), default_geometry(&world.layout)));
 }
 
@@ -57,7 +57,7 @@ async fn assert_readable(world: &World) {
     }
 }
 
-async fn without_machine(world: &World, machine: u64, work: impl Future<Output = ()>) {
+pub async fn without_machine(world: &World, machine: u64, work: impl Future<Output = ()>) {
     let detach = |drive| (drive, world.carrier.detach(drive).expect("attached"));
     let away = drives_of(machine).map(detach).collect();
     work.await;
