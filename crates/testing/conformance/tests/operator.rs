@@ -1,5 +1,7 @@
 //! A model of an operator drives real `serve` processes: see `clients/suites/operate/operator_model`.
 
+use servers::{MongoCluster, Postgres};
+
 fn play(args: &[&str]) {
     let seed = soak::seed().to_string();
     conformance::run_model("suites.operate.operator_model", &[&["--seed", &seed], args].concat());
@@ -7,6 +9,14 @@ fn play(args: &[&str]) {
 
 fn play_steps(shape: &str, steps: &str) {
     play(&["--shape", shape, "--steps", steps]);
+}
+
+fn tour_the_upgrade(flags: &[&str]) {
+    let slapd = crate::sts::directory();
+    let url = format!("--ldap-url={}", slapd.url());
+    let certificate = format!("--ldap-certificate={}", slapd.certificate().display());
+    let args = [&[&*url, &*certificate], flags].concat();
+    conformance::run_model("suites.operate.upgrade_tour", &args);
 }
 
 #[test]
@@ -63,7 +73,14 @@ fn a_mixed_cluster_serves_rolls_back_and_is_finalized() {
     soak::needs!(Python);
     play_steps("2,2,2+keyring+former", "upgrade,lose_first_drive");
     if soak::is_on() {
-        conformance::run_model("suites.operate.upgrade_tour", &[]);
+        soak::needs!(Program("slapd"), Program("openssl"));
+        tour_the_upgrade(&[]);
+        soak::needs!(Postgres);
+        let postgres = Postgres::start();
+        tour_the_upgrade(&["--database", &postgres.url("tour")]);
+        soak::needs!(Program("mongod"));
+        let mongodb = MongoCluster::start(&[1, 1], 1);
+        tour_the_upgrade(&["--database", &mongodb.url("tour")]);
     }
 }
 

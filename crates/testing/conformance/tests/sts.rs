@@ -5,7 +5,7 @@ use conformance::{Client, Launch, OTHER, Scratch, Server};
 use servers::Slapd;
 
 /// The directory's passwords protect nothing.
-fn directory() -> Slapd {
+pub(crate) fn directory() -> Slapd {
     let entries = [
         ("reader", "userPassword: reads"),
         ("Ada (R&D)", "uid: Ada\nuserPassword: ada's"),

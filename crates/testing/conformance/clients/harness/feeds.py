@@ -39,9 +39,9 @@ def wait_for(probe: Callable[[], T], what: Callable[[], object] | str) -> T:
     return found
 
 
-def client(service: str, endpoint: str, key: Identity = ROOT, attempts: int = 1) -> Any:
+def client(service: str, endpoint: str, key: Identity = ROOT, attempts: int = 1, token: str | None = None) -> Any:
     config = Config(s3={"addressing_style": "path"}, retries={"total_max_attempts": attempts}, read_timeout=120)
-    secrets = {"aws_access_key_id": key.key_id, "aws_secret_access_key": key.secret}
+    secrets = {"aws_access_key_id": key.key_id, "aws_secret_access_key": key.secret, "aws_session_token": token}
     session = botocore.session.get_session()
     session.register_component("data_loader", MODELS)
     return boto3.Session(botocore_session=session).client(service, key.region, endpoint_url=endpoint, config=config, **secrets)

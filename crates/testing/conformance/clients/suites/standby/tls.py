@@ -15,6 +15,7 @@ class Certificate:
         request = f"req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=site -addext subjectAltName=IP:{ADDRESS}"
         command = ["openssl", *request.split(), "-addext", "basicConstraints=CA:FALSE", "-keyout", key, "-out", chain]
         subprocess.run(command, capture_output=True, check=True)
+        self.chain = chain
         self.flags = (f"--tls-cert={chain}", f"--tls-key={key}", f"--outbound-ca-file={chain}")
         self._context = ssl.create_default_context(cafile=chain)
 

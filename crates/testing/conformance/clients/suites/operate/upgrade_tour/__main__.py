@@ -1,19 +1,22 @@
 """Follows docs/operate/upgrade.md. A failure prints the end of each machine's log."""
 
+import argparse
+import os
 import shutil
 import sys
 import tempfile
 from pathlib import Path
 
-from suites.operate.operator_model.machine import Machine, eventually
+from suites.operate.operator_model.machine import BINARY, FORMER_BINARY, Machine, eventually
 
-from .access import Console, Identities, Upkeep
-from .buckets import Feeds, Functions, Locks, Quotas, Settings, Snapshots, Uploads, Versions
+from .access import Audit, Console, Identities, Upkeep
+from .buckets import CustomerKeys, Feeds, Functions, Locks, Quotas, Settings, Snapshots, Tiers, Uploads, Versions
 from .load import Load
+from .sessions import Sessions, ldap_settings
 from .tables import Tables
 from .world import World, refusal
 
-PLAIN_FEATURES = (Versions, Uploads, Locks, Settings, Snapshots, Functions, Quotas, Identities, Console, Upkeep)
+PLAIN_FEATURES = (Versions, Uploads, CustomerKeys, Locks, Settings, Snapshots, Functions, Quotas, Identities, Sessions, Console, Audit, Upkeep)
 
 
 def restart(world: World, machine: Machine, is_former: bool) -> None:
@@ -26,10 +29,11 @@ def restart(world: World, machine: Machine, is_former: bool) -> None:
 
 def play(world: World, others: list[Machine]) -> None:
     world.found()
+    tiers = Tiers(world)
     feeds = Feeds(world)
     others.append(feeds.site.machine)
     tables = Tables(world)
-    features = [feeds, tables, *(feature(world) for feature in PLAIN_FEATURES)]
+    features = [tiers, feeds, tables, *(feature(world) for feature in PLAIN_FEATURES)]
     load = Load(world)
 
     def use_all(name: str, door: Machine) -> None:
@@ -57,8 +61,22 @@ def play(world: World, others: list[Machine]) -> None:
 
 
 def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--ldap-url", required=True, metavar="URL", help="the directory of tests/sts.rs")
+    parser.add_argument("--ldap-certificate", required=True, metavar="FILE", help="its certificate NAME.pem, whose key is NAME.key")
+    parser.add_argument("--database", metavar="URL", help="an empty database for the metadata; default: the embedded store")
+    options = parser.parse_args()
+    if FORMER_BINARY == BINARY:
+        print("this build plays both releases; set UC_FORMER_BINARY to the program of 0.3")
     folder = Path(tempfile.mkdtemp(prefix="upgrade-"))
-    world = World(folder)
+    # The OIDC provider uses the directory's certificate, and writes its signing key to the working directory.
+    os.environ["UC_CERTIFICATE"] = options.ldap_certificate
+    os.chdir(folder)
+    os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
+    settings = ldap_settings(folder, options.ldap_url, options.ldap_certificate)
+    if options.database:
+        settings["UNDERCROFT_METADATA"] = options.database
+    world = World(folder, settings)
     others: list[Machine] = []
     try:
         play(world, others)

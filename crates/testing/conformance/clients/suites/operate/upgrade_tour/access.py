@@ -4,16 +4,15 @@ import json
 import re
 import secrets
 
-import boto3
 from harness.console.harness import Visitor
-from harness.sigv4 import Identity
-from suites.operate.operator_model.machine import eventually, expect
+from harness.sigv4 import Identity, Request
+from suites.operate.operator_model.machine import Machine, eventually, expect
 
-from .world import REGION, World, refusal
+from .world import World, audit_log, refusal
 
 
 class Identities:
-    """A member of a group with a Deny, a role's session, another tenant, and a key that each use creates and the next one revokes."""
+    """A member of a group with a Deny, another tenant, and a key that each use creates and the next one revokes."""
 
     def __init__(self, world: World) -> None:
         s3 = world.client("s3")
@@ -22,13 +21,10 @@ class Identities:
             s3.put_object(Bucket="staff", Key=key, Body=key.encode())
         world.ask("group", "create", "staff", "--policy", "readonly")
         world.ask("user", "create", "ann", "--group", "staff")
-        world.ask("role", "create", "auditor", "--trust-user", "ann", "--policy", "readonly", "--max-session", "12h")
         deny = {"Effect": "Deny", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::staff/closed"}
         iam = world.client("iam")
         iam.put_user_policy(UserName="ann", PolicyName="own", PolicyDocument=json.dumps({"Version": "2012-10-17", "Statement": [deny]}))
         self.key = world.new_key("--user", "ann")
-        role = iam.get_role(RoleName="auditor")["Role"]["Arn"]
-        self.session = world.client("sts", self.key).assume_role(RoleArn=role, RoleSessionName="audit", DurationSeconds=43_200)["Credentials"]
         self.stranger = world.new_key("--tenant", "acme", "--root")
         world.ask("user", "create", "bob", "--group", "staff")
         self.changing = world.new_key("--user", "bob")
@@ -41,9 +37,6 @@ class Identities:
         assert read(self.key, "open") == ""
         assert read(self.key, "closed") == "AccessDenied"
         assert read(self.stranger, "open") == "AccessDenied"
-        session = boto3.Session(self.session["AccessKeyId"], self.session["SecretAccessKey"], self.session["SessionToken"], REGION)
-        auditor = session.client("s3", endpoint_url=f"http://{world.door.s3_address}")
-        assert auditor.get_object(Bucket="staff", Key="closed")["Body"].read() == b"closed"
         assert read(self.changing, "open") == ""
         world.client("iam").delete_access_key(UserName="bob", AccessKeyId=self.changing.key_id)
         self.revoked.append(self.changing)
@@ -65,11 +58,39 @@ class Console:
         world.ask("operator", "add", "--user", "olga")
 
     def use(self, world: World, _name: str) -> None:
-        url = re.findall(r"Console: +(http://\S+)", world.door.log.read_text(errors="replace"))[-1]
+        url = re.findall(r"Console: +(https://\S+)", world.door.log.read_text(errors="replace"))[-1]
         visitor = Visitor(console=url)
         visitor.post("/sign-in?with=password", "SignInWithPassword", user="olga", password=self.password)
         page = visitor.request("GET", "/cluster")
         assert page.status == 200 and page.path.endswith("/cluster"), page
+
+
+class Audit:
+    """Each use causes an allow, a deny and an operator's change. The logs keep all these lines, and report no loss."""
+
+    def __init__(self, world: World) -> None:
+        world.client("s3").create_bucket(Bucket="audited")
+        self.expected: dict[Machine, list[dict[str, str]]] = {machine: [] for machine in world.machines}
+
+    def use(self, world: World, name: str) -> None:
+        request_id = world.client("s3").put_object(Bucket="audited", Key=name)["ResponseMetadata"]["RequestId"]
+        assert world.send(Request("GET", f"/audited/{name}")).status == 403
+        world.ask("group", "create", name)
+        decision = {"event": "decision", "resource": f"arn:aws:s3:::audited/{name}"}
+        self.expected[world.door] += [
+            decision | {"action": "s3:PutObject", "decision": "allow", "request_id": request_id, "access_key": world.root.key_id},
+            decision | {"action": "s3:GetObject", "decision": "deny"},
+            {"event": "change", "action": "create_group", "resource": f'name="{name}"'},
+        ]
+        for machine in world.machines:
+            eventually(lambda machine=machine: self._expect_lines(machine))
+
+    def _expect_lines(self, machine: Machine) -> None:
+        # The server may still be writing the last line.
+        lines = [json.loads(line) for line in audit_log(machine).read_bytes().split(b"\n")[:-1]]
+        assert not any(line["event"] == "loss" for line in lines), f"{machine.name} has lost lines"
+        for fields in self.expected[machine]:
+            expect(any(fields.items() <= line.items() for line in lines), f"the audit log of {machine.name} lacks {fields}")
 
 
 class Upkeep:

@@ -32,7 +32,7 @@ class Versions:
     def __init__(self, world: World) -> None:
         create_versioned(world.client("s3"), "versions")
         world.ask("kms", "create", "invoices")
-        world.ask("class", "set", "STANDARD_IA", "3+3")
+        world.ask("class", "set", "STANDARD_IA", "3+3", "--tier", "hot")
         self.ids: dict[str, str] = {}
 
     def use(self, world: World, name: str) -> None:
@@ -69,6 +69,67 @@ class Uploads:
         for key in {"first", self.upload["Key"]}:
             assert s3.get_object(Bucket="uploads", Key=key)["Body"].read() == content(key, PART_BYTES) + b"end", key
         self._begin(s3, name)
+
+
+class CustomerKeys:
+    """Each use stores an object under a new SSE-C key. Every machine reads each object with its key, and only with that."""
+
+    def __init__(self, world: World) -> None:
+        world.client("s3").create_bucket(Bucket="sealed")
+        self.names: list[str] = []
+
+    def _key(self, name: str) -> dict[str, Any]:
+        return {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": content(f"key of {name}", 32)}
+
+    def use(self, world: World, name: str) -> None:
+        world.client("s3").put_object(Bucket="sealed", Key=name, Body=content(name), **self._key(name))
+        self.names.append(name)
+        for machine in world.machines:
+            s3 = world.client("s3", machine=machine)
+            for earlier in self.names:
+                assert s3.get_object(Bucket="sealed", Key=earlier, **self._key(earlier))["Body"].read() == content(earlier), earlier
+                assert refusal(s3.get_object, Bucket="sealed", Key=earlier) == "InvalidRequest"
+                assert refusal(s3.get_object, Bucket="sealed", Key=earlier, **self._key("another")) == "InvalidRequest"
+
+
+class Tiers:
+    """Each machine gets a cold drive. In each use, a lifecycle rule moves one more object to these drives."""
+
+    OBJECT_BYTES = 400_000
+
+    def __init__(self, world: World) -> None:
+        # Each class must fit the drives of its tier.
+        world.ask("class", "set", "STANDARD", "4+2")
+        world.ask("class", "set", "GLACIER_IR", "2+1")
+        for machine in world.machines:
+            drive = machine.mount()
+            machine.ask("drive", "add", drive, "--tier", "cold")
+            machine.drives.append(drive)
+        world.settle()
+        world.client("s3").create_bucket(Bucket="scans")
+        self.names: list[str] = []
+
+    def use(self, world: World, name: str) -> None:
+        s3 = world.client("s3")
+        s3.put_object(Bucket="scans", Key=name, Body=content(name, self.OBJECT_BYTES))
+        self.names.append(name)
+        # A changed rule starts a scan, and a past date is due at once.
+        transition = {"Date": "2020-01-01T00:00:00Z", "StorageClass": "GLACIER_IR"}
+        rule = {"ID": name, "Status": "Enabled", "Filter": {"Prefix": name}, "Transitions": [transition]}
+        s3.put_bucket_lifecycle_configuration(Bucket="scans", LifecycleConfiguration={"Rules": [rule]})
+        eventually(lambda: expect(s3.head_object(Bucket="scans", Key=name).get("StorageClass") == "GLACIER_IR", f"{name} has not moved"))
+        eventually(lambda: self._expect_cold_shards(world))
+        for earlier in self.names:
+            found = s3.get_object(Bucket="scans", Key=earlier)
+            assert found["Body"].read() == content(earlier, self.OBJECT_BYTES), earlier
+            assert found["StorageClass"] == "GLACIER_IR", found
+
+    def _expect_cold_shards(self, world: World) -> None:
+        used = [drive["used_bytes"] for drive in world.ask("drive", "list") if drive["tier"] == "cold"]
+        assert len(used) == len(world.machines), used
+        shard_bytes = self.OBJECT_BYTES // 2
+        # Cold drives also take hot shards while a machine restarts.
+        expect(all(size // shard_bytes >= len(self.names) for size in used), f"the cold drives hold {used} bytes for {self.names}")
 
 
 class Locks:
@@ -123,8 +184,8 @@ class Settings:
         s3 = world.client("s3")
         assert self._read(s3) == self.first
         host = world.door.s3_address
-        assert sigv4.ask(host, sigv4.Request("GET", "/site/public/cities.csv", host=host)).body == b"Oslo,7\nLima,11\n"
-        assert sigv4.ask(host, sigv4.Request("GET", "/site/private", host=host)).status == 403
+        assert world.send(sigv4.Request("GET", "/site/public/cities.csv", host=host)).body == b"Oslo,7\nLima,11\n"
+        assert world.send(sigv4.Request("GET", "/site/private", host=host)).status == 403
         forms = {"InputSerialization": {"CSV": {}}, "OutputSerialization": {"CSV": {}}, "ExpressionType": "SQL"}
         query = "SELECT _1 FROM S3Object WHERE CAST(_2 AS INT) > 10"
         events = s3.select_object_content(Bucket="site", Key="public/cities.csv", Expression=query, **forms)["Payload"]
@@ -148,7 +209,7 @@ class Snapshots:
         eventually(lambda: expect(not refusal(s3.head_object, Bucket=f"fork-{name}", Key="a"), "the fork is unfinished"))
         for earlier in self.names:
             request = sigv4.Request("GET", "/samples/a", headers={"x-tigris-snapshot-version": earlier}, host=world.door.s3_address)
-            assert sigv4.ask(world.door.s3_address, request.sign(world.root)).body == content(earlier), earlier
+            assert world.send(request.sign(world.root)).body == content(earlier), earlier
             assert s3.get_object(Bucket=f"fork-{earlier}", Key="a")["Body"].read() == content(earlier), earlier
 
 
@@ -212,13 +273,13 @@ class Functions:
         server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), UpperCase)
         threading.Thread(target=server.serve_forever, daemon=True).start()
         world.client("s3").create_bucket(Bucket="notes")
-        world.ask("function", "add", "upper", "--to", f"http://127.0.0.1:{server.server_port}", "--s3-url", f"http://{world.machines[1].s3_address}")
+        world.ask("function", "add", "upper", "--to", f"http://127.0.0.1:{server.server_port}", "--s3-url", f"https://{world.machines[1].s3_address}")
 
     def use(self, world: World, name: str) -> None:
         world.client("s3").put_object(Bucket="notes", Key="a", Body=name.encode())
         host = world.door.s3_address
         request = sigv4.Request("GET", "/notes/a", [("lambdaArn", "arn:minio:s3-object-lambda::upper:webhook")], host=host)
-        answer = sigv4.ask(host, request.sign(world.root))
+        answer = world.send(request.sign(world.root))
         assert answer.body == name.upper().encode(), answer.body
 
 

@@ -34,7 +34,7 @@ class Load:
         self._thread.start()
 
     def _client(self, service: str, machine: Machine) -> Any:
-        url = f"http://{machine.endpoint('S3' if service == 's3' else 'Tables')}"
+        url = f"https://{machine.endpoint('S3' if service == 's3' else 'Tables')}"
         if (service, url) not in self._clients:
             self._clients[service, url] = client(service, url, self.world.root)
         return self._clients[service, url]
@@ -56,6 +56,7 @@ class Load:
     def finish(self) -> None:
         """Every acknowledged write is there, and no transaction is there in part."""
         assert self._thread.is_alive(), "the writer has died"
+        assert self.transfers, "no write has succeeded"
         self._is_stopped.set()
         self._thread.join()
         s3 = self.world.client("s3")
