@@ -23,7 +23,7 @@ const _: () =
     assert!(2 * CALL_BYTES + limits::KV_BATCH_MAX_BYTES / 2 + (2 << 20) <= standby::BODY_BYTES_MAX);
 /// The log's floor rises at most this often, since each rise is a commit.
 const RELEASE_INTERVAL: Duration = Duration::from_secs(1);
-/// A standby that serves no tables is asked again this often, since each call costs commits.
+/// The sender asks a standby without tables again this often, since each call costs commits.
 const NO_TABLES_INTERVAL: Duration = Duration::from_secs(30);
 const TABLES_COUNTED_MAX: usize = 100;
 
