@@ -4,13 +4,10 @@
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use serde_json::{Value, json};
-
-/// Networks that this process has made: each has addresses of its own.
-static MADE: AtomicU32 = AtomicU32::new(0);
+use servers::ClaimedNumber;
 
 /// See the module. Hosts are numbered from 1. Gone when dropped.
 #[derive(Debug)]
@@ -18,7 +15,8 @@ pub struct Network {
     /// What the names of its namespaces and interfaces begin with.
     name: String,
     /// The second number of all its addresses.
-    octet: u32,
+    octet: u16,
+    _subnet: ClaimedNumber,
     hosts: usize,
     switch: Child,
     talk: Mutex<(ChildStdin, BufReader<ChildStdout>)>,
@@ -30,8 +28,10 @@ impl Network {
     /// # Panics
     /// When the switch cannot be started.
     pub fn new(hosts: usize) -> Option<Self> {
-        let number = std::process::id().wrapping_add(MADE.fetch_add(1, Ordering::Relaxed) * 7919);
-        let (name, octet) = (format!("u{:x}", number % 0xfffff), 64 + number % 128);
+        let subnet = ClaimedNumber::below(128, "subnets");
+        let octet = 64 + subnet.number();
+        // A killed test leaves its namespaces behind, so the name also has the process id.
+        let name = format!("u{:x}{octet:02x}", std::process::id() % 0xfffff);
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/clients/suites/faults/switch.py");
         let mut switch = Command::new(crate::clients::installed("python"));
         switch.args(["-B", script, &format!("{name}s"), &hosts.to_string()]);
@@ -40,7 +40,8 @@ impl Network {
         let input = switch.stdin.take().expect("it is piped");
         let output = BufReader::new(switch.stdout.take().expect("it is piped"));
         // From here on dropping it removes what there is of it.
-        let network = Self { name, octet, hosts, switch, talk: Mutex::new((input, output)) };
+        let talk = Mutex::new((input, output));
+        let network = Self { name, octet, _subnet: subnet, hosts, switch, talk };
         let is_there = network.heard("ready") && run(&network.hosts_script());
         if !is_there {
             soak::skip("this user cannot create network namespaces and TAP devices with `ip`");

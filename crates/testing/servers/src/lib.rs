@@ -4,6 +4,7 @@
 // A test program stands outside of the product's runtime: it has a clock, processes and files of its own.
 #![allow(clippy::disallowed_methods)]
 
+mod claims;
 mod etcd;
 mod mongo;
 mod pebble;
@@ -11,6 +12,7 @@ mod ports;
 mod postgres;
 mod slapd;
 
+pub use claims::ClaimedNumber;
 pub use etcd::{Etcd, Member};
 pub use mongo::MongoCluster;
 pub use pebble::Pebble;

@@ -1,13 +1,12 @@
 //! Loopback ports for servers that must know their port before they start, or keep it over a restart.
 //!
-//! Such a port looks free until its server listens. So a test program claims whole blocks of ports, by binding a name
-//! that the kernel gives to one process at a time and releases when that ends.
+//! Such a port looks free until its server listens. So a test program claims whole blocks of ports.
 
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::ops::Range;
-use std::os::linux::net::SocketAddrExt as _;
-use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::{Mutex, PoisonError};
+
+use crate::ClaimedNumber;
 
 const FIRST_PORT: u16 = 10_000;
 const PORTS_PER_BLOCK: u16 = 100;
@@ -15,12 +14,12 @@ const BLOCKS: u16 = 200;
 
 /// The ports that belong to one process.
 struct Claims {
-    names: Vec<UnixDatagram>,
+    blocks: Vec<ClaimedNumber>,
     unused: Range<u16>,
 }
 
 impl Claims {
-    const NONE: Self = Self { names: Vec::new(), unused: 0..0 };
+    const NONE: Self = Self { blocks: Vec::new(), unused: 0..0 };
 
     fn free_port(&mut self) -> u16 {
         loop {
@@ -32,18 +31,10 @@ impl Claims {
     }
 
     fn claim_block(&mut self) {
-        // Programs that run one after the other begin with different blocks, because a port may linger.
-        let start = (std::process::id() % u32::from(BLOCKS)) as u16;
-        for block in (start..BLOCKS).chain(0..start) {
-            let first = FIRST_PORT + block * PORTS_PER_BLOCK;
-            let name = SocketAddr::from_abstract_name(format!("undercroft-test-ports-{first}"));
-            if let Ok(bound) = name.and_then(|name| UnixDatagram::bind_addr(&name)) {
-                self.names.push(bound);
-                self.unused = first..first + PORTS_PER_BLOCK;
-                return;
-            }
-        }
-        panic!("test programs have claimed all ports");
+        let block = ClaimedNumber::below(BLOCKS, "ports");
+        let first = FIRST_PORT + block.number() * PORTS_PER_BLOCK;
+        self.unused = first..first + PORTS_PER_BLOCK;
+        self.blocks.push(block);
     }
 }
 
