@@ -2,7 +2,7 @@
 # docker compose -f four-nodes.yaml -f proxy.yaml -f gateways.yaml up -d --scale gateway=3
 services:
   gateway:
-    image: undercroft:0.4.0
+    image: undercroft:0.5.0
     command: [serve]
     environment:
       UNDERCROFT_ACCESS_KEY_ID: ${UNDERCROFT_ACCESS_KEY_ID:?choose an access key id}

@@ -3,7 +3,7 @@ name: undercroft
 
 services:
   undercroft:
-    image: undercroft:0.4.0
+    image: undercroft:0.5.0
     command: [server, /data]
     environment:
       UNDERCROFT_ACCESS_KEY_ID: ${UNDERCROFT_ACCESS_KEY_ID:?choose an access key id}

@@ -13,7 +13,7 @@ x-environment: &environment
   UNDERCROFT_DATA: /data
 
 x-node: &node
-  image: undercroft:0.4.0
+  image: undercroft:0.5.0
   command: [serve]
   init: true
   read_only: true

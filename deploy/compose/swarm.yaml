@@ -11,7 +11,7 @@ x-environment: &environment
   UNDERCROFT_CONSOLE_LISTEN: 0.0.0.0:9002
 
 x-server: &server
-  image: ${REGISTRY:?name the registry that has the image}/undercroft:0.4.0
+  image: ${REGISTRY:?name the registry that has the image}/undercroft:0.5.0
   command: [serve]
   secrets:
     - { source: undercroft-access-key-id, uid: "65532", mode: 0400 }

@@ -103,7 +103,7 @@ spec:
               topologyKey: kubernetes.io/hostname
       containers:
         - name: undercroft
-          image: "undercroft:0.4.0"
+          image: "undercroft:0.5.0"
           imagePullPolicy: IfNotPresent
           args: [serve]
           env:

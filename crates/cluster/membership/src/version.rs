@@ -10,6 +10,7 @@
 //! | 2 | versions, locks, tags, settings of buckets, sealed objects |
 //! | 3 | sealed secrets, feeds, snapshots, jobs, usage |
 //! | 4 | messages of clients in queues, and their policies |
+//! | 5 | the records and messages of release 0.5, which `docs/internals/formats` marks |
 
 use kv::control::{self, ControlKind};
 use kv::{Batch, Kv, KvError};
@@ -20,7 +21,7 @@ use crate::nodes::{self, Node, NodeState};
 use crate::records::{self, Records};
 
 /// The newest version that this release speaks. It rises with each release that writes or says something new.
-pub const SPEAKS: u32 = 4;
+pub const SPEAKS: u32 = 5;
 /// The version of a store without the record.
 pub const FIRST: u32 = 1;
 const RECORDS_BEGINNING: u32 = 3;

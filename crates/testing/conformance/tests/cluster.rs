@@ -139,7 +139,7 @@ fn machines_of_two_releases_serve_together_until_the_upgrade_is_ended() {
         load.await_more(50);
     }
     println!("the slowest request took {:?}", load.slowest());
-    first.try_ask(&["upgrade", "finalize"]).refused("speaks version 1 and others 4");
+    first.try_ask(&["upgrade", "finalize"]).refused("speaks version 1 and others 5");
     let versions = first.ask(&["upgrade", "status"]);
     assert_eq!((&versions["cluster"], &versions["possible"]), (&1.into(), &1.into()));
     load.assert_at_most_unavailable();
@@ -147,7 +147,7 @@ fn machines_of_two_releases_serve_together_until_the_upgrade_is_ended() {
     load.end();
     servers[2] = third.start();
     println!("{}", load.check(&servers[2], &clients));
-    assert_eq!(first.ask(&["upgrade", "finalize"])["cluster"], 4);
+    assert_eq!(first.ask(&["upgrade", "finalize"])["cluster"], 5);
 
     // Whoever does not understand what is used now stays out.
     servers[1].kill9();

@@ -65,10 +65,10 @@ fn a_store_of_format_1_is_finalized_versioned_and_sealed() {
     Client::script("formats/golden.py", &server, &scratch).arg("check").succeed();
     ask(&scratch, &["upgrade", "seal"]).refused("upgrade finalize");
     let versions = ask(&scratch, &["upgrade", "status"]).json();
-    assert_eq!((&versions["cluster"], &versions["possible"]), (&1.into(), &4.into()));
+    assert_eq!((&versions["cluster"], &versions["possible"]), (&1.into(), &5.into()));
     await_finalize_note(&scratch, true);
 
-    assert_eq!(ask(&scratch, &["upgrade", "finalize"]).json()["cluster"], 4);
+    assert_eq!(ask(&scratch, &["upgrade", "finalize"]).json()["cluster"], 5);
     await_finalize_note(&scratch, false);
     // The upload began in format 1, so its object is not sealed.
     Client::script("formats/golden.py", &server, &scratch).arg("finish").succeed();

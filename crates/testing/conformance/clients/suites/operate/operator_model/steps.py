@@ -233,7 +233,7 @@ def upgrade(cluster: Cluster) -> bool:
             cluster.use()
         cluster.settle()
         cluster.any().ask("meta", "verify")
-    assert cluster.any().ask("upgrade", "finalize")["cluster"] == 4
+    assert cluster.any().ask("upgrade", "finalize")["cluster"] == 5
     cluster.shape = Shape(cluster.shape.drives, cluster.shape.options - {"former"})
     return True
 

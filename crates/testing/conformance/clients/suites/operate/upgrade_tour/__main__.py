@@ -51,7 +51,7 @@ def play(world: World, others: list[Machine]) -> None:
     message = {"QueueUrl": feeds.queue, "MessageBody": "of format 4"}
     assert refusal(world.client("sqs").send_message, **message), "format 4 is written before it is final"
     world.settle()
-    assert world.ask("upgrade", "finalize")["cluster"] == 4
+    assert world.ask("upgrade", "finalize")["cluster"] == 5
     use_all("final", world.machines[1])
     world.client("sqs").send_message(**message)
     load.finish()
