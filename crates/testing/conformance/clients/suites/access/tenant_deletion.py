@@ -2,8 +2,6 @@
 
 import os
 import re
-import struct
-import tempfile
 import unittest
 from pathlib import Path
 
@@ -12,6 +10,7 @@ from harness.common import ENDPOINT, ROOT
 from harness.console.harness import admin, allow
 from harness.feeds import Site, Webhook, wait_for
 from harness.identity_export import archive
+from harness.records import all_records
 from suites.access.routes.scene import FOREIGN, REPLICA, Scene, elements, policy, s3_request, send
 
 NUMBER = "777000777000"
@@ -38,24 +37,6 @@ INVENTORY = (
     "<Bucket>arn:aws:s3:::$empty</Bucket></S3BucketDestination></Destination></InventoryConfiguration>"
 )
 LIFECYCLE = "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter/><Expiration><Days>900</Days></Expiration></Rule></LifecycleConfiguration>"
-
-
-def all_records() -> dict[bytes, bytes]:
-    """From a backup of the metadata, read by docs/internals/formats/backup.md."""
-    with tempfile.TemporaryDirectory() as folder:
-        SITE.ask("meta", "backup", f"{folder}/all", "--retain", "0s")
-        rest = Path(folder, "all").read_bytes()[8:]
-    records = {}
-    while rest:
-        kind, length, _ = struct.unpack_from(">BIQ", rest)
-        frame = rest[13 : 13 + length]
-        rest = rest[13 + length :]
-        while kind == 2 and frame:
-            _, key_length, value_length = struct.unpack_from(">QHI", frame)
-            value_at = 14 + key_length
-            records[frame[14:value_at]] = frame[value_at : value_at + value_length]
-            frame = frame[value_at + value_length :]
-    return records
 
 
 def kind_of(key: bytes) -> str:
@@ -141,10 +122,10 @@ class Deletion(unittest.TestCase):
         self.assertEqual(self.attempt(scene), "")
 
     def test_nothing_is_left(self) -> None:
-        before = all_records()
+        before = all_records(SITE)
         scene = Scene(NUMBER)
         self.furnish(scene)
-        furnished = {kind_of(key) for key in all_records().keys() - before.keys()}
+        furnished = {kind_of(key) for key in all_records(SITE).keys() - before.keys()}
         untested = {name for name, _ in KINDS} - furnished - KEPT - OF_THE_CLUSTER - PASSING - OF_A_PAIR
         self.assertFalse(untested, "give the tenant such a record, or list the kind at the top of this file")
         self.empty_and_delete(scene)
@@ -157,7 +138,7 @@ class Deletion(unittest.TestCase):
 
         def leftovers() -> list[tuple[str, bytes]]:
             run_sweepers()
-            return [(kind_of(key), key) for key, value in all_records().items() if is_leftover(key, value)]
+            return [(kind_of(key), key) for key, value in all_records(SITE).items() if is_leftover(key, value)]
 
         wait_for(lambda: not leftovers(), leftovers)
         successor = Scene(NUMBER)

@@ -1,6 +1,7 @@
 """Writes `format-4-sites.tar.xz` into the current, empty directory. `kept_sites.py` verifies it.
 
-Set UC_BINARY, and AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY to the root key of `src/accounts.rs`.
+Set UC_BINARY to the program of release 0.4, and AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY to the root key of
+`src/accounts.rs`.
 """
 
 import contextlib
@@ -15,6 +16,7 @@ from typing import Any, Self
 
 from harness.common import KIB, ROOT, data
 from harness.feeds import Site, client, wait_for
+from harness.sigv4 import Identity
 
 # Large enough to have shards; the other bodies are inline.
 BLOB = data(10 * KIB)
@@ -23,6 +25,10 @@ HOSTS = {"data": "127.0.0.2", "second": "127.0.0.3"}
 S3_PORT = 19000
 # A cluster forgets all ended writer sessions but the last hundred, and each start ends one.
 RESTARTS = 105
+DELETED_TENANT = "222222222222"
+LIMITED_TENANT = "333333333333"
+LIMIT = {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": "s3:*", "Resource": "*"}]}
+SCHEMA = {"KeySchema": [{"AttributeName": "id", "KeyType": "HASH"}], "AttributeDefinitions": [{"AttributeName": "id", "AttributeType": "S"}]}
 
 
 @dataclasses.dataclass
@@ -83,14 +89,27 @@ def write_before_pairing() -> None:
     with running("data") as first:
         first.site.s3.create_bucket(Bucket="photos")
         first.site.s3.put_object(Bucket="photos", Key="oldest", Body=BLOB)
-        schema = {"KeySchema": [{"AttributeName": "id", "KeyType": "HASH"}], "AttributeDefinitions": [{"AttributeName": "id", "AttributeType": "S"}]}
         for table in ("paints", "doomed"):
-            first.tables.create_table(TableName=table, BillingMode="PAY_PER_REQUEST", **schema)
+            first.tables.create_table(TableName=table, BillingMode="PAY_PER_REQUEST", **SCHEMA)
             first.put_item(table, "oldest")
         first.send("jobs", "purged")
     for _ in range(RESTARTS):
         with serve("data"):
             pass
+
+
+def leave_a_backup(primary: RunningSite) -> str:
+    """Creates a tenant that has nothing but a key and a table's backup at this site. Gives the key's id."""
+    primary.site.ask("tenant", "create", DELETED_TENANT)
+    key = primary.site.ask("key", "create", "--root", "--tenant", DELETED_TENANT)
+    identity = Identity(key["access_key_id"], key["secret_access_key"])
+    tables = client("dynamodb", primary.site.endpoint, identity, attempts=10)
+    tables.create_table(TableName="staff", BillingMode="PAY_PER_REQUEST", **SCHEMA)
+    tables.put_item(TableName="staff", Item={"id": {"S": "ada"}})
+    tables.create_backup(TableName="staff", BackupName="monday")
+    wait_for(lambda: "AVAILABLE" in str(tables.list_backups()), tables.list_backups)
+    tables.delete_table(TableName="staff")
+    return identity.key_id
 
 
 def write_pair() -> None:
@@ -115,11 +134,16 @@ def write_pair() -> None:
         second = standby.enter_context(running("second"))
         second.site.ask("site", "promote", "--yes")
         second.send("jobs", "waiting")
+        key_id = leave_a_backup(second)
         with running("data") as first:
             wait_for(lambda: first.status()["role"] == "replaced", first.status)
             first.site.ask("site", "rejoin", "--yes")
             second.catch_up()
             second.site.ask("site", "switchover", "--yes")
+            first.site.ask("key", "delete", key_id)
+            first.site.ask("tenant", "delete", DELETED_TENANT)
+            first.site.ask("tenant", "create", LIMITED_TENANT)
+            first.site.ask("tenant", "set", LIMITED_TENANT, "--limit", "-", stdin=json.dumps(LIMIT))
             first.catch_up()
             standby.close()
             first.site.s3.put_object(Bucket="photos", Key="pending", Body=BLOB)
