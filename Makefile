@@ -1,6 +1,6 @@
 # `build` and `install` use the profile dist, all others the profile quick.
 
-.PHONY: run check test soak build install uninstall
+.PHONY: run unit test test-all check soak build install uninstall
 
 PREFIX ?= /usr/local
 CARGO_TARGET_DIR ?= target
@@ -15,26 +15,44 @@ FOR_BASH = $(DESTDIR)$(PREFIX)/share/bash-completion/completions/undercroft
 FOR_ZSH = $(DESTDIR)$(PREFIX)/share/zsh/site-functions/_undercroft
 FOR_FISH = $(DESTDIR)$(PREFIX)/share/fish/vendor_completions.d/undercroft.fish
 
+# The command line can set these. They ignore the environment, because some shells export a variable GROUP.
+# GROUP has one or more names of crates/testing/xtask/groups.txt.
+GROUP = core
+CRATE =
+
 # Cargo keeps the output of each wrapper apart. With the wrapper of the tests, these targets share one build.
-run check test soak: export RUSTC_WORKSPACE_WRAPPER := $(CURDIR)/.cargo/rustc.sh
-# As `cargo xtask`. Without --package, cargo gives its libraries the features of the whole workspace, and shares them too.
-XTASK = cargo run --quiet --profile quick --bin xtask --
+run unit test test-all check soak: export RUSTC_WORKSPACE_WRAPPER := $(CURDIR)/.cargo/rustc.sh
+RUN_TESTS = cargo xtask test $(CRATE:%=--crate=%) $(TEST_FLAGS)
 
 # Builds and starts a whole cluster in one process: data under ./undercroft-data, S3 on 127.0.0.1:9000.
 run:
 	cargo run --profile quick -p undercroft -- dev
 
-# Needs only Rust and a C compiler, and installs nothing. Lists the tests that it skips for a missing tool.
-check:
-	$(XTASK) test --no-setup $(TEST_FLAGS)
+# Compiles the unit tests of one crate incrementally, and runs them. Selecting the server too gives the libraries the
+# features of the shared build; it has no library, so --lib compiles nothing of it.
+unit: export TEST_INCREMENTAL_DIR := $(abspath $(CARGO_TARGET_DIR))/quick/incremental
+unit:
+	$(if $(CRATE),,$(error name a crate, as in: make unit CRATE=objects))
+	cargo test --profile quick -p $(CRATE)@$(VERSION) -p undercroft $(UNIT_TARGET) -- $(TEST_FLAGS)
+# A library may have the name of one of our crates, as `console` does.
+VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
+UNIT_TARGET = $(if $(wildcard crates/*/$(CRATE)/src/lib.rs),--lib,--bin $(CRATE))
 
-# Lists the missing tools, asks on a terminal, installs them, and runs all tests.
+# Runs the core, or the named groups. It lists their missing tools, asks on a terminal, and installs them.
 test:
-	$(XTASK) test $(TEST_FLAGS)
+	$(RUN_TESTS) $(GROUP:%=--group=%)
 
-# The same with every long search in full, from random seeds; prints the seed of what it finds.
+# The same for all groups.
+test-all:
+	$(RUN_TESTS) --group=all
+
+# Runs all groups, and installs nothing. Lists the tests that it skips for a missing tool.
+check:
+	$(RUN_TESTS) --group=all --no-setup
+
+# Runs all groups with every long search in full, from random seeds; prints the seed of what it finds.
 soak:
-	$(XTASK) test --soak
+	$(RUN_TESTS) --group=all --soak
 
 build: $(BUILT)
 

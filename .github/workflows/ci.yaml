@@ -1,4 +1,4 @@
-# All checks are in .ci/run. This file only provides the machine.
+# All checks are in .ci/run. This file provides one machine for each outer group of tests.
 name: CI
 
 on:
@@ -14,7 +14,25 @@ concurrency:
   cancel-in-progress: true
 
 jobs:
+  groups:
+    runs-on: ubuntu-24.04
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      - id: list
+        run: echo "names=$(.ci/groups | jq --raw-input . | jq --slurp --compact-output .)" >> "$GITHUB_OUTPUT"
+
   ci:
+    needs: groups
+    strategy:
+      fail-fast: false
+      matrix:
+        group: ${{ fromJSON(needs.groups.outputs.names) }}
+    env:
+      CI_GROUP: ${{ matrix.group }}
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     container:
@@ -40,5 +58,5 @@ jobs:
             .servers
             .venv
             node_modules
-          key: tools-bookworm-${{ hashFiles('crates/testing/xtask/src/setup.rs', 'crates/testing/conformance/requirements.txt', 'package-lock.json') }}
+          key: tools-bookworm-${{ matrix.group }}-${{ hashFiles('crates/testing/xtask/src/setup/*.rs', 'crates/testing/conformance/requirements.txt', 'package-lock.json') }}
       - run: .ci/run

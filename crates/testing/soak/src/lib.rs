@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `SOAK_SEED` | seed of all searches; setting it turns the soak on |
 //! | `SOAK_ROUNDS` | rounds of tests that count in rounds, in place of their own number |
+//! | `SOAK_WITHHELD_TOOLS` | the tools that the running test's group does not install; `cargo xtask test` sets it |
 // Tests read the environment; the product has its configuration for that.
 #![allow(clippy::disallowed_methods)]
 
@@ -15,7 +16,7 @@ mod needs;
 use std::process::Command;
 use std::str::FromStr;
 
-pub use needs::{Need, skip};
+pub use needs::{Need, WITHHELD_TOOLS, skip};
 
 /// Seed of `make test`.
 const FIXED_SEED: u64 = 20_261_223;

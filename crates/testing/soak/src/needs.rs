@@ -7,6 +7,9 @@ use std::io::Write as _;
 use std::path::Path;
 use std::process::Command;
 
+/// The variable that lists, between spaces, the tools that the running test's group does not install.
+pub const WITHHELD_TOOLS: &str = "SOAK_WITHHELD_TOOLS";
+
 /// Skips the calling test unless this machine meets each [`Need`], as in `needs!(Python, Program("rclone"))`.
 #[macro_export]
 macro_rules! needs {
@@ -39,7 +42,14 @@ impl Need {
     ///
     /// # Errors
     /// The reason to skip the test.
+    ///
+    /// # Panics
+    /// When the test's group does not install the tool. The test would pass here, and be skipped on a new machine.
     pub fn check(&self) -> Result<(), String> {
+        let withheld = std::env::var(WITHHELD_TOOLS).unwrap_or_default();
+        if let Some(tool) = withheld.split_whitespace().find(|tool| self.is_met_by(tool)) {
+            panic!("this test's group lacks {tool}: change crates/testing/xtask/groups.txt");
+        }
         let repository = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../.."));
         let (name, is_installed) = match *self {
             Self::Python => {
@@ -77,6 +87,21 @@ impl Need {
             .then_some(())
             .ok_or_else(|| format!("{name} is missing; run `cargo xtask setup`"))
     }
+
+    /// Whether the tool that `cargo xtask setup` knows by this name provides the prerequisite.
+    fn is_met_by(&self, tool: &str) -> bool {
+        match *self {
+            Self::Python => tool == "python",
+            Self::Postgres => tool == "postgres",
+            Self::Program("mongos") => tool == "mongod",
+            Self::Program(name) | Self::Pinned(name) => tool == name,
+            // The path begins with that of the repository, whose folders may have any name.
+            Self::File(path) => {
+                path.rsplit('/').take_while(|part| *part != "..").any(|part| part == tool)
+            }
+            Self::Namespaces(_) => false,
+        }
+    }
 }
 
 /// Reports that the running test cannot run on this machine. The caller then returns.
@@ -92,6 +117,21 @@ pub fn skip(reason: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_test_that_asks_for_a_tool_of_another_group_fails_although_the_machine_has_it() {
+        if std::env::var_os("SOAK_CHILD").is_some() {
+            needs!(File("/bin/../bin/sh"), Program("sh"));
+            return;
+        }
+        let name = std::thread::current().name().expect("a test has a name").to_owned();
+        for (withheld, passes) in [("curl", true), ("curl sh", false), ("bin", false)] {
+            let mut child = Command::new(std::env::current_exe().expect("a path"));
+            child.args(["--exact", &name]).env("SOAK_CHILD", "1").env(WITHHELD_TOOLS, withheld);
+            let ended = child.output().expect("it runs");
+            assert_eq!(ended.status.success(), passes, "{withheld}: {ended:?}");
+        }
+    }
 
     #[test]
     fn a_test_without_its_program_ends_early_and_says_why_despite_the_capture() {

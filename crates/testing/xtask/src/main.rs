@@ -6,6 +6,7 @@
 
 #[cfg(test)]
 mod build_tests;
+mod groups;
 mod package;
 mod screenshots;
 mod setup;
@@ -33,15 +34,11 @@ enum Task {
     Verify,
     /// Mutating: formats everything, applies clippy's fixes and lowers the ratchet.
     Fix,
-    /// Layers, library fences, sizes, import circles, language, module docs, banned text, links and widths of the manual.
+    /// Layers, library fences, sizes, import circles, language, module docs, banned text, groups of tests, links and widths of the manual.
     Tidy,
     /// Lists the tools that the tests lack, asks on a terminal, and installs them.
-    Setup {
-        /// Also install the tools that only `make soak` needs.
-        #[arg(long)]
-        soak: bool,
-    },
-    /// Runs `setup`, builds every test program and runs some of them side by side.
+    Setup(setup::SetupArgs),
+    /// Installs the tools of some groups of tests, builds their tests and runs them side by side.
     Test(test::TestArgs),
     /// Runs `cargo measure`, the entry point of all benchmarks.
     #[command(disable_help_flag = true)]
@@ -82,7 +79,7 @@ fn run(task: Task) -> anyhow::Result<()> {
             tidy::lower_ratchet(&root)
         }
         Task::Tidy => run_tidy(&root),
-        Task::Setup { soak } => setup::run(&root, setup::Scope::of_flag(soak)),
+        Task::Setup(args) => setup::run(&root, &args),
         Task::Test(args) => test::run(&root, &args),
         Task::Measure { arguments } => {
             // The arguments may name files relative to the current directory, so it stays.

@@ -1,14 +1,17 @@
 //! `cargo xtask screenshots`: the README's pictures of the console.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
+use anyhow::{Context as _, ensure};
 use clap::Args;
 
-use crate::setup;
+use crate::setup::MissingTools;
 
 const CLIENTS: &str = "crates/testing/conformance/clients";
 const SCRIPT: &str = "crates/testing/conformance/clients/suites/console/screenshots.py";
 const PICTURES: &str = "docs/images";
+const TOOLS: [&str; 4] = ["python3-venv", "python", "chromium", "chromium-headless-shell"];
 
 /// Options of `cargo xtask screenshots`.
 #[derive(Args, Clone)]
@@ -23,7 +26,7 @@ pub(crate) struct ScreenshotArgs {
 
 /// Builds the server, and runs the script that starts, fills and photographs a cluster.
 pub(crate) fn run(root: &Path, args: &ScreenshotArgs) -> anyhow::Result<()> {
-    setup::run(root, setup::Scope::Test)?;
+    MissingTools::among(root, &TOOLS.into())?.confirm()?.install()?;
     let binary = if let Some(named) = &args.binary {
         named.clone()
     } else {
@@ -31,10 +34,9 @@ pub(crate) fn run(root: &Path, args: &ScreenshotArgs) -> anyhow::Result<()> {
         let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
         root.join(target).join("quick/undercroft")
     };
-    let [python, script, binary, pictures] =
-        [root.join(".venv/bin/python"), root.join(SCRIPT), binary, root.join(PICTURES)]
-            .map(|path| path.display().to_string());
-    let import_path = format!("PYTHONPATH={}", root.join(CLIENTS).display());
-    let seconds = args.seconds.to_string();
-    setup::execute("env", &[&import_path, &python, "-B", &script, &binary, &pictures, &seconds])
+    let mut python = Command::new(root.join(".venv/bin/python"));
+    python.arg("-B").args([root.join(SCRIPT), binary, root.join(PICTURES)]);
+    python.arg(args.seconds.to_string()).env("PYTHONPATH", root.join(CLIENTS));
+    ensure!(python.status().context("Python does not start")?.success(), "{SCRIPT} failed");
+    Ok(())
 }

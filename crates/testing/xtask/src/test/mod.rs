@@ -1,67 +1,61 @@
-//! `cargo xtask test`: builds every test program and runs some of them side by side.
+//! `cargo xtask test`: builds the test programs of some groups, and runs each test as a process, the longest first.
 //!
-//! `cargo test` runs one program after the other, and most of them wait: for processes, elections, deadlines. A few lanes keep a machine
-//! with two cores busy. The output of a program is printed whole, when it ends.
+//! `cargo test` runs one program after the other, so cores idle while a program ends on one long test. `cargo-nextest`
+//! schedules as this module does, but `make test` could get it only by compiling it, and it reports no processor time.
 //!
 //! `--soak` makes every long search in full, with a random seed (crate `soak`).
 
+mod jobs;
+mod pool;
+mod programs;
 mod summary;
 
-use std::collections::VecDeque;
-use std::fs::File;
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
-use std::sync::Mutex;
+use std::collections::BTreeSet;
+use std::num::NonZeroUsize;
+use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
-use anyhow::{Context as _, bail};
+use anyhow::bail;
 use clap::Args;
-use serde::Deserialize;
 
-use summary::ProgramOutcome;
+use crate::groups::{CORE, GroupTable, TestGroup};
+use crate::setup::{self, MissingTools, ToolNames};
+use jobs::{TestJob, TestSelection};
+use programs::{BuildScope, TestProgram};
 
-/// Programs that run at a time.
-const LANES: usize = 3;
+/// Tests that run at a time, beyond one for each core. Many tests mostly wait for processes, elections and deadlines.
+const WAITING_TESTS: usize = 4;
 
-/// The tests of these crates mostly wait for processes, elections and deadlines.
-const MOSTLY_WAITING: [&str; 4] = ["conformance", "kv-raft", "kv-etcd", "kv-mongodb"];
-
-/// Tests that such a program runs at a time, at least.
-const WAITING_THREADS: usize = 4;
-
-/// Makes glibc keep large freed buffers. Faulting them in again takes up to half of the time of tests that move bytes.
-const MALLOC_TUNING: &str =
-    "glibc.malloc.mmap_threshold=33554432:glibc.malloc.trim_threshold=268435456";
-
-/// Makes the compiler's jemalloc use huge pages, which saves at least a twentieth of the build in a virtual machine.
-const COMPILER_MALLOC_TUNING: &str = "thp:always,metadata_thp:always";
-
-/// The longest programs, longest first: they begin first, so that none of them is left alone at the end.
-const LONGEST: [&str; 10] = [
-    "conformance",
-    "kv-mongodb",
-    "kv-raft",
-    "kv-postgres",
-    "kv-etcd",
-    "objects",
-    "kv-testing",
-    "shards",
-    "sim",
-    "kv-local",
-];
+/// Limits the default on a large machine, because one test may start ten servers.
+const MAX_DEFAULT_JOBS: usize = 24;
 
 /// What is tested.
 #[derive(Args, Clone)]
 pub(crate) struct TestArgs {
     /// Run only the tests whose names contain this.
     filter: Option<String>,
+    /// Run this group of crates/testing/xtask/groups.txt, or `all`. It can be repeated.
+    #[arg(long = "group", value_name = "NAME", default_value = CORE)]
+    groups: Vec<String>,
+    /// Build and run only the tests of this crate.
+    #[arg(long = "crate", value_name = "NAME")]
+    package: Option<String>,
+    /// Tests that run at a time. [default: four more than there are cores]
+    #[arg(long, value_name = "N")]
+    jobs: Option<NonZeroUsize>,
+    /// Print the group and name of each test, and run none.
+    #[arg(long)]
+    list: bool,
+    /// Build the tests, and run none.
+    #[arg(long)]
+    no_run: bool,
     /// Make every long search in full, with random seeds.
     #[arg(long)]
     soak: bool,
     /// Seed of a soak, to repeat what one has found. [default: random]
     #[arg(long, requires = "soak")]
     seed: Option<u64>,
-    /// Compile all targets with clippy, and deny its warnings.
+    /// Compile all targets of all crates with clippy, and deny its warnings.
     #[arg(long)]
     clippy: bool,
     /// Install nothing; tests that lack a tool are skipped.
@@ -72,169 +66,105 @@ pub(crate) struct TestArgs {
     no_skips: bool,
 }
 
-/// One line of cargo's messages, as far as it counts here.
-#[derive(Deserialize)]
-struct Message {
-    reason: String,
-    manifest_path: Option<PathBuf>,
-    target: Option<Target>,
-    profile: Option<Profile>,
-    executable: Option<PathBuf>,
-}
-
-#[derive(Deserialize)]
-struct Target {
-    name: String,
-}
-
-#[derive(Deserialize)]
-struct Profile {
-    test: bool,
-}
-
-/// A compiled test program.
-struct Program {
-    /// Crate and target.
-    name: String,
-    /// Folder of the crate, in which cargo runs its tests.
-    dir: PathBuf,
-    executable: PathBuf,
-}
-
-impl Program {
-    fn from_message(message: Message) -> Option<Self> {
-        let is_test = message.reason == "compiler-artifact" && message.profile?.test;
-        let (executable, target) = (message.executable?, message.target?);
-        let dir = message.manifest_path?.parent()?.to_owned();
-        let package = dir.file_name()?.to_string_lossy().into_owned();
-        is_test.then(|| Self { name: format!("{package}/{}", target.name), dir, executable })
-    }
-
-    fn package(&self) -> &str {
-        self.name.split('/').next().unwrap_or_default()
-    }
-
-    fn rank(&self) -> usize {
-        LONGEST.iter().position(|long| self.package() == *long).unwrap_or(LONGEST.len())
-    }
-}
-
 /// Installs what the tests need, builds them and runs them.
 pub(crate) fn run(root: &Path, args: &TestArgs) -> anyhow::Result<()> {
-    let scope = crate::setup::Scope::of_flag(args.soak);
-    if !args.no_setup
-        && let Err(error) = crate::setup::run(root, scope)
-    {
-        if args.no_skips {
-            return Err(error);
-        }
-        eprintln!("warning: {error:#}\nTests that need a missing tool will be skipped.");
+    let table = GroupTable::read(root)?;
+    let groups = table.select(&args.groups)?;
+    let packages = packages(&groups, args.package.as_deref())?;
+    let tools = match args.soak {
+        true => setup::all_tools(),
+        false => groups.iter().flat_map(|group| table.tools_of(group)).collect(),
+    };
+
+    let build_started = Instant::now();
+    let mut programs = install_and_build(root, args, &tools, &packages)?;
+    let build_s = build_started.elapsed().as_secs();
+    if args.no_run {
+        return Ok(());
     }
-    let mut programs = build(root, args)?;
-    programs.sort_by(|a, b| a.rank().cmp(&b.rank()).then_with(|| a.name.cmp(&b.name)));
+    programs.retain(|program| packages.contains(program.package.as_str()));
+    let selection = TestSelection { groups: &groups, filter: args.filter.as_deref() };
+    let jobs = jobs::plan(&table, &programs, &selection)?;
+    if args.list {
+        jobs.iter().for_each(print_tests);
+        return Ok(());
+    }
+
     let seed = args.soak.then(|| args.seed.unwrap_or_else(random_seed));
     if let Some(seed) = seed {
         eprintln!("soak with seed {seed}");
     }
-    let started = Instant::now();
-    let count = programs.len();
-    let waiting = Mutex::new(VecDeque::from(programs));
-    let outcomes = Mutex::new(Vec::new());
-    std::thread::scope(|scope| {
-        for _ in 0..LANES {
-            scope.spawn(|| {
-                while let Some(program) = next(&waiting) {
-                    let outcome = execute(program, args.filter.as_deref(), seed);
-                    lock(&outcomes).push(outcome);
-                }
-            });
-        }
-    });
-    eprintln!("{count} test programs took {} s", started.elapsed().as_secs());
-    let outcomes = lock(&outcomes);
+    let width = args.jobs.map_or_else(default_width, NonZeroUsize::get);
+    let tests_started = Instant::now();
+    let outcomes = pool::run(&jobs, width, |job| job.run(&table, seed));
     eprint!("{}", summary::slowest(&outcomes));
+    // A budget applies to the usual share of all tests of its group.
+    if !args.soak && args.filter.is_none() && args.package.is_none() {
+        eprint!("{}", summary::budgets(&groups, &outcomes));
+    }
+    eprintln!("The build took {build_s} s, and the tests {} s.", tests_started.elapsed().as_secs());
     eprint!("{}", summary::skipped(&outcomes));
     if summary::count_skips(&outcomes) > 0 {
-        eprint!("{}", crate::setup::advice(root, scope));
+        eprint!("{}", MissingTools::among(root, &tools)?.advice());
     }
     summary::conclude(&outcomes, args.no_skips, seed)
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+/// The crates that have tests in these groups, or just the named one.
+fn packages<'a>(
+    groups: &[&'a TestGroup],
+    named: Option<&str>,
+) -> anyhow::Result<BTreeSet<&'a str>> {
+    let rows = groups.iter().flat_map(|group| &group.rows);
+    let mut packages: BTreeSet<_> = rows.map(|row| row.package()).collect();
+    if let Some(name) = named {
+        packages.retain(|package| *package == name);
+        if packages.is_empty() {
+            bail!("these groups have no tests of a crate `{name}`; `make check` takes all groups");
+        }
+    }
+    Ok(packages)
 }
 
-fn next(waiting: &Mutex<VecDeque<Program>>) -> Option<Program> {
-    lock(waiting).pop_front()
+/// Installs the tools on a thread of its own while the compiler works.
+fn install_and_build(
+    root: &Path,
+    args: &TestArgs,
+    tools: &ToolNames<'_>,
+    packages: &BTreeSet<&str>,
+) -> anyhow::Result<Vec<TestProgram>> {
+    let scope = if args.clippy { BuildScope::AllWithClippy } else { BuildScope::Crates(packages) };
+    if args.no_setup || args.list {
+        return programs::build(root, &scope);
+    }
+    let confirmed = MissingTools::among(root, tools)?.confirm();
+    std::thread::scope(|threads| {
+        let installer = threads.spawn(|| confirmed?.install());
+        let programs = programs::build(root, &scope)?;
+        match installer.join() {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) if args.no_skips => return Err(error),
+            Ok(Err(error)) => {
+                eprintln!("warning: {error:#}\nTests that need a missing tool will be skipped.");
+            }
+            Err(panic) => std::panic::resume_unwind(panic),
+        }
+        Ok(programs)
+    })
+}
+
+fn print_tests(job: &TestJob<'_>) {
+    for path in &job.paths {
+        println!("{} {}::{path}", job.place.group.name, job.program.package);
+    }
+}
+
+fn default_width() -> usize {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    (cores + WAITING_TESTS).min(MAX_DEFAULT_JOBS)
 }
 
 fn random_seed() -> u64 {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     now.unwrap_or(Duration::ZERO).as_nanos() as u64 % 1_000_000_000
-}
-
-/// Compiles all test programs; compiler messages go to the terminal.
-fn build(root: &Path, args: &TestArgs) -> anyhow::Result<Vec<Program>> {
-    let mut command = soak::cargo_command();
-    command.args(["build", "--workspace", "--profile=quick", "--lib", "--bins", "--tests"]);
-    // Cargo keeps the output of each wrapper apart. So no crate passes as checked because plain rustc has built it, and the
-    // Makefile must give `make run` the same wrapper.
-    let wrapper = if args.clippy { ".cargo/clippy.sh" } else { ".cargo/rustc.sh" };
-    command.env("RUSTC_WORKSPACE_WRAPPER", root.join(wrapper));
-    command.env("MALLOC_CONF", COMPILER_MALLOC_TUNING);
-    command.args(args.clippy.then_some("--all-targets"));
-    command.args(["--message-format", "json-render-diagnostics"]).current_dir(root);
-    let output = command.stderr(Stdio::inherit()).output().context("cargo does not run")?;
-    if !output.status.success() {
-        bail!("the tests do not compile");
-    }
-    let messages = output.stdout.split(|byte| *byte == b'\n');
-    let programs = messages.filter_map(|line| serde_json::from_slice::<Message>(line).ok());
-    Ok(programs.filter_map(Program::from_message).collect())
-}
-
-/// Runs one program and prints its output.
-fn execute(program: Program, filter: Option<&str>, seed: Option<u64>) -> ProgramOutcome {
-    let started = Instant::now();
-    let mut command = Command::new(&program.executable);
-    command.args(filter).current_dir(&program.dir).env("CARGO_MANIFEST_DIR", &program.dir);
-    // The harness of stable Rust reports the time of each test only with this variable.
-    command.env("RUSTC_BOOTSTRAP", "1").args(["-Zunstable-options", "--report-time"]);
-    // The clients that conformance starts keep their defaults.
-    if program.package() != "conformance" {
-        command.env("GLIBC_TUNABLES", MALLOC_TUNING);
-    } else if std::env::var_os("UNDERCROFT_BINARY").is_none()
-        && let Some(profile) = program.executable.ancestors().nth(2)
-    {
-        // Otherwise conformance may build the server a second time, without the wrapper.
-        command.env("UNDERCROFT_BINARY", profile.join("undercroft"));
-    }
-    if MOSTLY_WAITING.contains(&program.package())
-        && std::env::var_os("RUST_TEST_THREADS").is_none()
-    {
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        command.env("RUST_TEST_THREADS", cores.max(WAITING_THREADS).to_string());
-    }
-    if let Some(seed) = seed {
-        command.env("SOAK_SEED", seed.to_string());
-    }
-    let (passed, output) = match output_of(&program, command) {
-        Ok(ended) => ended,
-        Err(error) => (false, format!("{} does not run: {error}\n", program.executable.display())),
-    };
-    let seconds = started.elapsed().as_secs();
-    print!("==> {} took {seconds} s\n{output}", program.name);
-    ProgramOutcome { name: program.name, passed, output }
-}
-
-/// Standard output and standard error in the order in which they were written. They go to a file, for a pipe would stay open as long as
-/// any process that a test left behind.
-fn output_of(program: &Program, mut command: Command) -> std::io::Result<(bool, String)> {
-    let path = program.executable.with_extension("log");
-    let file = File::create(&path)?;
-    command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file);
-    let status = command.status()?;
-    let output = String::from_utf8_lossy(&std::fs::read(&path)?).into_owned();
-    std::fs::remove_file(&path)?;
-    Ok((status.success(), output))
 }

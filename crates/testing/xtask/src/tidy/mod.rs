@@ -14,6 +14,7 @@ mod markdown;
 mod module_docs;
 mod ratchet;
 mod sizes;
+mod test_groups;
 mod test_programs;
 mod widths;
 mod workspace;
@@ -65,8 +66,9 @@ pub(crate) struct TidyReport {
 /// When the workspace cannot be read.
 pub(crate) fn check(root: &Path) -> anyhow::Result<TidyReport> {
     let workspace = Workspace::load(root)?;
-    let rules: [fn(&Workspace) -> Vec<Violation>; 9] = [
+    let rules: [fn(&Workspace) -> Vec<Violation>; 10] = [
         layers::check,
+        test_groups::check,
         test_programs::check,
         doc_paths::check,
         dependencies::check,
