@@ -36,6 +36,15 @@ pub async fn is_format_4(kv: &dyn Kv) -> Result<bool, KvError> {
     uses_at_least(kv, 4).await
 }
 
+/// Whether the cluster uses format 5 or a later one.
+///
+/// # Errors
+/// Those of the store.
+#[runtime::boxed]
+pub async fn is_format_5(kv: &dyn Kv) -> Result<bool, KvError> {
+    uses_at_least(kv, 5).await
+}
+
 async fn uses_at_least(kv: &dyn Kv, format: u32) -> Result<bool, KvError> {
     let found = control::read::<ClusterVersion>(kv, &control::VERSION.key(&[])?).await?;
     Ok(found.is_some_and(|(version, _)| version.uses >= format))

@@ -43,12 +43,17 @@ impl From<Target> for Candidate {
 }
 
 impl Candidate {
+    /// The blob or part set that it belongs to.
+    pub fn target(self) -> Target {
+        match self {
+            Self::Blob(id) | Self::Copies(id) => Target::Blob(id),
+            Self::PartSet(id) | Self::Remainder(id) => Target::PartSet(id),
+        }
+    }
+
     /// What follows the revision in a key.
     pub fn suffix(self) -> Bytes {
-        let mut suffix = match self {
-            Self::Blob(id) | Self::Copies(id) => Target::Blob(id).to_bytes(),
-            Self::PartSet(id) | Self::Remainder(id) => Target::PartSet(id).to_bytes(),
-        };
+        let mut suffix = self.target().to_bytes();
         match self {
             Self::Blob(_) | Self::PartSet(_) => {}
             Self::Remainder(_) => suffix[0] = 2,

@@ -33,6 +33,7 @@ pub mod manifest;
 pub mod name;
 pub mod object;
 pub mod part;
+pub mod pins;
 mod place;
 pub mod pulse;
 pub mod rebalance;

@@ -143,6 +143,8 @@ kinds! {
     ONE_ADDRESS: "/one-address", Json;
     /// An identity that operates the cluster in the console: by account and id.
     OPERATOR: "/operators/*/*", Json;
+    /// What the slow reads of a process keep from collection: by its writer session.
+    PINS: "/pins/*", Json;
     /// The price book.
     PRICES: "/prices", Json;
     /// A queue of events: by account and name.

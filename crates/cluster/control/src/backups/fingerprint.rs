@@ -13,7 +13,7 @@ const SNAPSHOT_LIFE: Duration = Duration::from_secs(24 * 3600);
 
 /// The records that change without a client's or an operator's write. A kind that is missing here costs a needless
 /// backup, but never loses one.
-const HOUSEKEEPING: [ControlKind; 20] = [
+const HOUSEKEEPING: [ControlKind; 21] = [
     control::ACCESS_KEY_USE,
     control::ACCESS_PATTERN,
     control::CLEAN_STOP,
@@ -24,6 +24,7 @@ const HOUSEKEEPING: [ControlKind; 20] = [
     control::LEASE_BEAT,
     control::LEASE_HOLDER,
     control::LIFECYCLE_SCAN,
+    control::PINS,
     control::REBALANCE,
     control::REPAIR_NEWS,
     control::RETENTION_CLOCK,

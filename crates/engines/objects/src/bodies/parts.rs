@@ -13,6 +13,7 @@ use object_records::object::PartSet;
 use object_records::part::{self, Part};
 use object_records::{Home, Record as _};
 use tracing::Instrument as _;
+use types::Revision;
 
 use crate::engine::Engine;
 use crate::error::{Failure, GetError};
@@ -28,6 +29,8 @@ pub(crate) struct Located {
     pub(crate) number: u16,
     pub(crate) begins: u64,
     pub(crate) part: Part,
+    /// The revision under which a read of its blob registers: the one noted before its look-up.
+    pub(crate) noted: Revision,
 }
 
 impl Located {
@@ -54,6 +57,8 @@ pub(crate) struct Cursor {
     next: u16,
     begins: u64,
     page: VecDeque<(u16, Part)>,
+    /// See [`Located::noted`].
+    page_noted: Revision,
     done: bool,
 }
 
@@ -175,6 +180,7 @@ impl Cursor {
             next,
             begins,
             page: VecDeque::new(),
+            page_noted: Revision(0),
             done: false,
         }
     }
@@ -186,7 +192,7 @@ impl Cursor {
                 if !self.includes(number) {
                     continue;
                 }
-                let located = Located { number, begins: self.begins, part };
+                let located = Located { number, begins: self.begins, part, noted: self.page_noted };
                 self.begins = located.range().end;
                 return Ok(Some(located));
             }
@@ -207,6 +213,7 @@ impl Cursor {
     /// Looks up the next part alone, and ends the cursor behind it. A point read is cached; a scan is not.
     async fn fetch_last(&mut self) -> Result<(), Failure> {
         let key = part::key(Home::of(self.set.home), self.set.upload, self.next);
+        self.page_noted = self.engine.inner.reads.begin();
         let [found] = self.engine.look_from([key], self.floor).await?;
         let found = found.ok_or(Failure::Damaged("part"))?;
         self.page.push_back((self.next, Part::decode(&found.value)?));
@@ -223,7 +230,8 @@ impl Cursor {
             return Ok(());
         };
         // An older part could name a blob that was collected before this read registered.
-        let floor = self.floor.including(self.engine.inner.reads.begin());
+        self.page_noted = self.engine.inner.reads.begin();
+        let floor = self.floor.including(self.page_noted);
         let page = self.engine.inner.kv.scan_from(&range, PAGE_PARTS, Direction::Forward, floor);
         let (page, _) = page.instrument(spans::metadata_read()).await?;
         for entry in &page.entries {

@@ -8,14 +8,16 @@ use blobs::ReadBase;
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use object_records::object::PartSet;
-use object_records::{Home, body};
+use object_records::part::{self, Part};
+use object_records::{Home, Record as _, body};
 
 use crate::bodies::cache::BlobRead;
 use crate::bodies::parts::{Cursor, Located, one, slice};
 use crate::bodies::route::ReadRoute;
-use crate::bodies::stream::{Shared, as_read_error};
+use crate::bodies::stream::{Open, Shared, as_read_error};
 use crate::engine::Engine;
 use crate::error::{Failure, ReadError};
+use crate::metadata::read_horizon::{LOOKS_MAX, OpenRead};
 use crate::model::OutputStream;
 use crate::sealing::{BodyKey, open_inline};
 
@@ -73,7 +75,32 @@ struct PartsRead {
     route: ReadRoute,
 }
 
+/// The record of a part, and the read that keeps its blob from collection.
+struct OpenPart {
+    part: Part,
+    read: Option<OpenRead>,
+}
+
 impl PartsRead {
+    /// Registers the read of a part's blob. A slow download reaches a part long after its look-up, when that blob may
+    /// have been replaced and collected, so it looks again.
+    async fn register(&self, located: &Located) -> Result<OpenPart, Failure> {
+        let reads = &self.engine.inner.reads;
+        let mut part = located.part.clone();
+        let mut noted = located.noted;
+        for _ in 0..LOOKS_MAX {
+            let Some(blob) = &part.blob else { return Ok(OpenPart { part, read: None }) };
+            if let Some(read) = reads.open_part(noted, blob.id) {
+                return Ok(OpenPart { part, read: Some(read) });
+            }
+            noted = reads.begin();
+            let key = part::key(Home::of(self.set.home), self.set.upload, located.number);
+            let [found] = self.engine.look_from([key], self.route.floor).await?;
+            part = Part::decode(&found.ok_or(Failure::Damaged("part"))?.value)?;
+        }
+        Err(Failure::Contended)
+    }
+
     /// Reads what the range takes from one part: the first bytes now, or, when `base` pays for it, with the first poll.
     async fn open(
         &self,
@@ -88,21 +115,23 @@ impl PartsRead {
             return Ok(Box::pin(stream::empty()));
         }
         let home = Home::of(set.home);
-        let key = match (key, located.part.seal_id) {
+        let OpenPart { part, read } = self.register(located).await?;
+        let key = match (key, part.seal_id) {
             (Some(key), Some(seal_id)) => Some(key.with_id(seal_id)),
             (None, None) => None,
             _ => return Err(Failure::Damaged("seal of a part")),
         };
-        if let Some(blob) = &located.part.blob {
-            let len = located.part.len;
-            let read = BlobRead { home, blob, key: key.as_ref(), len, range: wanted, base };
-            return engine.open_stripes(read, route.path).await;
+        if let Some((blob, read)) = part.blob.as_ref().zip(read) {
+            let stripes =
+                BlobRead { home, blob, key: key.as_ref(), len: part.len, range: wanted, base };
+            let stream = engine.open_stripes(stripes, route.path).await?;
+            return Ok(Box::pin(Open::new(stream, read)));
         }
         let record = body::part_key(home, set.upload, located.number);
         let [found] = engine.look_from([record], route.floor).await?;
         let found = found.ok_or(Failure::Damaged("body"))?;
         let stored = body::open(body::Context::Part(set.upload, located.number), &found.value)?;
-        if stored.len() as u64 != located.part.stored_len() {
+        if stored.len() as u64 != part.stored_len() {
             return Err(Failure::Damaged("body"));
         }
         Ok(one(slice(&open_inline(key.as_ref(), stored)?, &wanted)))

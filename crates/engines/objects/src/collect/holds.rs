@@ -1,11 +1,15 @@
-//! The horizon of collection, and the holds that keep it back.
+//! The horizon of collection, the holds that keep it back, and the pins of slow reads.
 //!
 //! A hold has ended when its time has come for certain ([`runtime::Clock::certain`]): a machine whose clock runs ahead
 //! keeps it, in the list and in force.
 
+use std::collections::BTreeSet;
+
 use kv::{Batch, Cursor, Write};
 use object_records::Record as _;
 use object_records::hold::{self, Hold, Orphans, Switch};
+use object_records::pins::{self, Pins};
+use object_records::reference::Target;
 use types::{Revision, SessionId, UnixMillis};
 
 use crate::engine::Engine;
@@ -129,8 +133,9 @@ impl Engine {
         self.commit_once(batch).await.map(drop)
     }
 
-    /// What was filed up to this revision, itself included, may be collected: no read that is open or will be opened
-    /// anywhere looks at anything older, and no hold keeps it. It never becomes less by itself; a session that opens
+    /// What was filed up to this revision, itself included, may be collected unless it is [pinned](Self::pinned): no
+    /// other read that is open or will be opened anywhere looks at anything older, and no hold keeps it.
+    /// It never becomes less by itself; a session that opens
     /// later begins at a later revision.
     ///
     /// # Errors
@@ -146,6 +151,36 @@ impl Engine {
         let holds = self.holds().await?.into_iter().filter(|(_, hold)| hold.until_ms > now);
         let held = holds.map(|(_, hold)| Revision(hold.revision.0.saturating_sub(1))).min();
         Ok(held.map_or(oldest, |held| held.min(oldest)))
+    }
+
+    /// What the slow reads of all open sessions keep. Call it after [`Self::horizon`]: a pin is stored before the horizon
+    /// passes its read. It deletes the pins of ended sessions.
+    ///
+    /// # Errors
+    /// [`Failure::Damaged`] when the pins of an open session cannot be read.
+    pub(crate) async fn pinned(&self) -> Result<BTreeSet<Target>, Failure> {
+        let mut records = Vec::new();
+        let mut all = Cursor::live(&*self.inner.kv, pins::range());
+        while let Some(entry) = all.next().await? {
+            records.push(entry);
+        }
+        let mut targets = BTreeSet::new();
+        if records.is_empty() {
+            return Ok(targets);
+        }
+        // Read after the records, so a session that is missing here has ended, and is not merely new.
+        let sessions = self.inner.kv.sessions().await?;
+        for entry in records {
+            let owner = pins::parse_key(entry.key.as_bytes()).ok_or(Failure::Damaged("pins"))?;
+            if sessions.iter().any(|session| session.id == owner && session.ended.is_none()) {
+                targets.extend(Pins::decode(&entry.value)?.targets);
+            } else {
+                let mut batch = Batch::default();
+                batch.write(Write::Delete(entry.key));
+                self.commit_once(batch).await?;
+            }
+        }
+        Ok(targets)
     }
 
     /// Whether shards that no record names may go at all.

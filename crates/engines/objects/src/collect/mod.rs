@@ -1,8 +1,8 @@
 //! Collection: what nothing refers to any more goes, when that is proven, and never sooner.
 //!
 //! Taking a reference away files garbage at the revision of that batch. The collector tours the garbage that was filed
-//! up to the *horizon* (see [`crate::metadata::read_horizon`] and [`Engine::horizon`]): no read is open that may still need it. It
-//! goes in small batches, each right by itself and harmless when repeated, so that the process may end anywhere:
+//! up to the *horizon* (see [`crate::metadata::read_horizon`] and [`Engine::horizon`]): no read is open that may still need it,
+//! but for the slow ones, whose pins it skips. It goes in small batches, each right by itself and harmless when repeated, so that the process may end anywhere:
 //!
 //! * A blob or part set that is referenced: only the garbage record goes. Who takes the last reference away files
 //!   another.
@@ -165,6 +165,10 @@ impl Collector {
         tour.reading += clock.monotonic().saturating_sub(began);
         tour.unreadable += page.unreadable;
         tour.tokens.append(&mut page.tokens);
+        if !page.filed.is_empty() {
+            let pinned = engine.pinned().await?;
+            page.filed.retain(|filed| !pinned.contains(&filed.candidate.target()));
+        }
         let (mut blobs, mut sets, mut copies) = (Vec::new(), Vec::new(), Vec::new());
         for filed in page.filed {
             match filed.candidate {

@@ -7,6 +7,7 @@ use kv::{Direction, Key};
 use object_records::change::ReplicationNote;
 use object_records::name::{self, NameRecord};
 use object_records::object::Body;
+use object_records::reference::Target;
 use object_records::replica::ChangeCause;
 use object_records::seal::EncryptionInfo;
 use object_records::version::{Version, VersionName};
@@ -163,7 +164,8 @@ impl Engine {
             let Some(Body::Parts(set)) = unless_gone(found)?.map(|it| it.object.body) else {
                 return Ok(Vec::new());
             };
-            let Some(_read) = self.inner.reads.open(began) else { continue };
+            let read = self.inner.reads.open(began, Target::PartSet(set.upload));
+            let Some(_read) = read else { continue };
             let page = PartsAfter { after: 0, max: set.count as usize };
             return Ok(self.parts_after(set, page).await?.0);
         }

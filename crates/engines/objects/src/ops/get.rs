@@ -6,6 +6,7 @@ use blobs::digest::ChecksumKind;
 use bytes::Bytes;
 use kv::{ReadFloor, Versioned};
 use object_records::object::{Body, Object};
+use object_records::reference::{Target, target_of};
 use object_records::replica::ChangeCause;
 use object_records::{Home, Place, body};
 use types::Revision;
@@ -115,7 +116,8 @@ impl Engine {
             conditions.check(object.etag, object.last_modified)?;
             let (parts, more_parts) = match (&object.body, page) {
                 (Body::Parts(set), Some(page)) => {
-                    let Some(_read) = self.inner.reads.open(began) else { continue };
+                    let read = self.inner.reads.open(began, Target::PartSet(set.upload));
+                    let Some(_read) = read else { continue };
                     self.parts_after(*set, page).await?
                 }
                 _ => (Vec::new(), false),
@@ -185,7 +187,8 @@ impl Engine {
             let selected = Selected { range: 0..object.len, partial: object.len > 0 };
             return Ok(Some((selected, object.checksum.clone())));
         };
-        let Some(_read) = self.inner.reads.open(began) else { return Ok(None) };
+        let read = self.inner.reads.open(began, Target::PartSet(set.upload));
+        let Some(_read) = read else { return Ok(None) };
         let located = self.find_part(set, number.get(), floor).await?;
         let range = located.begins..located.begins.saturating_add(located.part.len);
         // The kind is the object's, as on AWS: it says what the object's own checksum is made of.
@@ -209,11 +212,11 @@ impl Engine {
         route: ReadRoute,
     ) -> Result<Option<OutputStream>, Failure> {
         assert_eq!(key.is_some(), object.seal.is_some(), "exactly a sealed object has a key");
-        if let Body::Inline = object.body {
+        let Some((_, target)) = target_of(&object.body) else {
             let plain = open_inline(key, inline_bytes(object, beside)?)?;
             return Ok(Some(one(slice(&plain, &range))));
-        }
-        let Some(read) = self.inner.reads.open(began) else { return Ok(None) };
+        };
+        let Some(read) = self.inner.reads.open(began, target) else { return Ok(None) };
         let stream = self.open_shards(object, key, range, route).await?;
         Ok(Some(Box::pin(Open::new(stream, read))))
     }

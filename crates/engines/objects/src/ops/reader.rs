@@ -6,6 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use object_records::Place;
 use object_records::object::{Body, Object};
+use object_records::reference::target_of;
 use tenancy::Authorized;
 use tenancy::action::PutObject;
 
@@ -85,7 +86,13 @@ impl Engine {
                 .unwrap_key(source.object.bucket.id, found.object.seal.as_ref(), customer)
                 .await?;
             self.check_readable(&found.object)?;
-            let Some(read) = self.inner.reads.open(began) else { continue };
+            let read = match target_of(&found.object.body) {
+                Some((_, target)) => {
+                    let Some(read) = self.inner.reads.open(began, target) else { continue };
+                    Some(read)
+                }
+                None => None,
+            };
             let inline = match found.object.body {
                 Body::Inline => {
                     open_inline(key.as_ref(), inline_bytes(&found.object, found.beside)?)?
@@ -93,14 +100,7 @@ impl Engine {
                 _ => Bytes::new(),
             };
             let (engine, object) = (self.clone(), found.object);
-            return Ok(BodyReader {
-                engine,
-                object,
-                key,
-                inline,
-                _read: Some(read),
-                _staged: None,
-            });
+            return Ok(BodyReader { engine, object, key, inline, _read: read, _staged: None });
         }
         Err(Failure::Contended.into())
     }

@@ -11,6 +11,7 @@ use object_records::bucket::{self, Bucket, BucketFlags};
 use object_records::lock::{ObjectLock, Retention};
 use object_records::object::{Body, Object, PartSet};
 use object_records::part::Part;
+use object_records::reference::Target;
 use object_records::replica::{ChangeCause, ReplicationFacts};
 use object_records::seal::{EncryptionInfo, Seal};
 use object_records::setting::{self, BucketSetting};
@@ -225,7 +226,8 @@ impl Engine {
             let Body::Parts(set) = found.object.body else {
                 return Ok(Some(vec![SitePiece::of_whole(&found.object)]));
             };
-            let Some(_read) = self.inner.reads.open(began) else { continue };
+            let read = self.inner.reads.open(began, Target::PartSet(set.upload));
+            let Some(_read) = read else { continue };
             // An open end makes the cursor pass all parts, also empty ones.
             let mut parts = self.parts_in(set, &(0..u64::MAX), ReadFloor::default()).await?;
             let mut pieces = Vec::new();

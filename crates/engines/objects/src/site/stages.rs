@@ -262,8 +262,8 @@ impl BucketCopy {
         piece: &SitePiece,
     ) -> Result<(), SiteError> {
         let engine = &self.engine;
-        let _read =
-            engine.inner.reads.open(engine.inner.reads.begin()).ok_or(Failure::Contended)?;
+        let reads = &engine.inner.reads;
+        let _read = reads.open(reads.begin(), Target::PartSet(chunks)).ok_or(Failure::Contended)?;
         let source = self.read_stage(place, chunks).await?.ok_or(SiteError::NoStage)?;
         let parts = self.read_parts(chunks).await?;
         let len = piece.part.len;

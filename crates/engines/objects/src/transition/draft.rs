@@ -40,13 +40,13 @@ impl<'a> PartSetDraft<'a> {
         like: PartSet,
         manifest: Manifest,
     ) -> Self {
+        let set = PartSet { home: place.home.bucket(), upload: engine.new_upload(), ..like };
         let reads = &engine.inner.reads;
         let read = loop {
-            if let Some(read) = reads.open(reads.begin()) {
+            if let Some(read) = reads.open(reads.begin(), Target::PartSet(set.upload)) {
                 break read;
             }
         };
-        let set = PartSet { home: place.home.bucket(), upload: engine.new_upload(), ..like };
         Self { engine, place, set, manifest, added: 0, _read: read }
     }
 
