@@ -81,6 +81,12 @@ pub fn key(id: u64) -> Key {
     control::HOLD.key(&[&format_args!("{id:016x}")]).expect("a control key")
 }
 
+/// The key of the claim that a removal of drives makes before its scan. The claim is a hold that has already ended, so
+/// it keeps nothing, and every release reads it and clears it away. No other hold has the id 0.
+pub fn removal_claim_key() -> Key {
+    key(0)
+}
+
 /// All holds.
 #[allow(clippy::expect_used, reason = "a short path that begins with a slash is a control key")]
 pub fn range() -> KeyRange {

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use blobs::digest::Md5Pool;
 use blobs::{BlobStore, Topology};
@@ -28,6 +29,7 @@ use crate::expiry::{ExpiryState, LifecycleWorker};
 use crate::metadata::bucket_settings::SettingCache;
 use crate::metadata::commit::Gates;
 use crate::metadata::formats::SeenFormat;
+use crate::metadata::layout_guard::LayoutView;
 use crate::metadata::new_keys::NewKeyRuns;
 use crate::metadata::read_horizon::{self, OpenReads};
 use crate::metadata::retention_clock::{ClockRecorder, RetentionClock};
@@ -98,6 +100,8 @@ pub struct EngineMetrics {
     pub unknown_outcomes: u64,
     /// Reads of bodies that are open now.
     pub open_reads: u64,
+    /// How long the reads of any machine have held back the collection of all garbage, at least. Holds do not count.
+    pub horizon_age: Duration,
     /// Blobs that repair has made whole.
     pub repaired_blobs: u64,
     /// Bytes of shards that repair has written.
@@ -151,6 +155,7 @@ pub(crate) struct Inner {
     pub(crate) damage: DamageQueue,
     pub(crate) journal: parking_lot::Mutex<ShardJournal>,
     pub(crate) gates: Gates,
+    pub(crate) layout_view: parking_lot::RwLock<Arc<LayoutView>>,
     pub(crate) retention_clock: RetentionClock,
     pub(crate) new_keys: NewKeyRuns,
     pub(crate) figures: Figures,
@@ -204,6 +209,7 @@ impl Engine {
         let ids = move || BatchId { session, sequence: next.fetch_add(1, Ordering::Relaxed) };
         let keys =
             BucketKeys::open(kv.clone(), runtime.clone(), Arc::new(ids), config.keys).await?;
+        let layout_view = Arc::new(LayoutView::read(&*kv).await?);
         let inner = Inner {
             kv,
             blobs,
@@ -214,6 +220,7 @@ impl Engine {
             damage: DamageQueue::default(),
             journal: ShardJournal::new(revision).into(),
             gates: Gates::default(),
+            layout_view: layout_view.into(),
             retention_clock: RetentionClock::default(),
             new_keys: NewKeyRuns::default(),
             figures: Figures::default(),
@@ -247,7 +254,10 @@ impl Engine {
     }
 
     /// Where no writer session of before is open, no former write counts on drives that were made again since.
-    async fn look_for_settled_refills(&self) -> Result<(), Failure> {
+    ///
+    /// # Errors
+    /// Those of the metadata store.
+    pub async fn look_for_settled_refills(&self) -> Result<(), Failure> {
         let sessions = self.inner.kv.sessions().await?;
         let is_former = |info: &SessionInfo| info.ended.is_none() && info.id != self.inner.session;
         if !sessions.iter().any(is_former) {
@@ -429,6 +439,7 @@ impl Engine {
             conflicts: figures.conflicts.load(Ordering::Relaxed),
             unknown_outcomes: figures.unknown_outcomes.load(Ordering::Relaxed),
             open_reads: self.inner.reads.count(),
+            horizon_age: self.inner.reads.horizon_age(self.inner.runtime.clock.monotonic()),
             repaired_blobs: figures.repaired_blobs.load(Ordering::Relaxed),
             repaired_bytes: figures.repaired_bytes.load(Ordering::Relaxed),
             moved_bytes: figures.moved_bytes.load(Ordering::Relaxed),

@@ -66,7 +66,10 @@ pub use ops::inventory::{InventoryPage, InventoryVersion};
 pub use ops::list_versions::{ListedVersion, VersionEntry, VersionPage, VersionsRequest};
 pub use ops::reader::BodyReader;
 pub use ops::tags::{BUCKET_TAGS_MAX, ReadsBucketTags, TagBucketError};
-pub use repair::{AdoptError, AdoptedPage, MoveOrder, MoveReport, Remaining, has_spare_room};
+pub use repair::{
+    AdoptError, AdoptedPage, DriveRemoval, Leaving, MoveOrder, MoveReport, Remaining, RemovalError,
+    has_spare_room,
+};
 pub use scrub::{DriveScrub, ScrubMetrics, ScrubScope};
 pub use sealing::{CustomerKey, EncryptionRequest, SealError};
 pub use settings::feeds::{ChangesReplication, ReplicationStatus};

@@ -1,18 +1,19 @@
 //! A cluster: machines with drives, gateways, one metadata store, and an operator who adds and removes drives.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use erasure::Geometry;
-use kv::Kv as _;
 use kv::memory::Memory;
+use kv::{Batch, Key, Kv as _, Outcome, control};
 use net::ShardId;
+use objects::Leaving;
 use parking_lot::Mutex;
 use placement::{Drive, DriveRole, DriveTier, Layout};
 use types::limits::{INLINE_MAX_BYTES, WHOLE_COPY_MAX_BYTES};
-use types::{DriveId, NodeId, UnixMillis};
+use types::{BatchId, DriveId, NodeId, Revision, SessionId, UnixMillis};
 
 use crate::content::Content;
 use crate::env::Env;
@@ -26,8 +27,11 @@ use crate::{Plan, Weakness};
 
 /// A layout reaches a gateway within this time.
 const NEWS_MAX: Duration = Duration::from_secs(4);
-/// No write takes longer: clients give up before.
+/// A client gives up after this time.
 pub(crate) const WRITE_MAX: Duration = Duration::from_secs(25);
+
+/// The operator's sessions are numbered from here on.
+const OPERATOR_SESSIONS: u64 = 1 << 62;
 
 /// See the module.
 pub(crate) struct Cluster {
@@ -42,9 +46,8 @@ pub(crate) struct Cluster {
     pub(crate) history: History,
     pub(crate) harm: Harm,
     contents: AtomicU64,
+    /// The stored layout, as of the operator's last look.
     layout: Mutex<Layout>,
-    /// Drives that are to leave, and since when all gateways know.
-    leaving: Mutex<BTreeMap<DriveId, Option<Duration>>>,
 }
 
 impl Cluster {
@@ -94,8 +97,8 @@ impl Cluster {
             harm: Harm::default(),
             contents: AtomicU64::new(0),
             layout: Mutex::new(Layout { drives, ..Layout::empty() }),
-            leaving: Mutex::default(),
         };
+        assert!(cluster.store_layout(&cluster.layout(), None).await, "the store is new");
         for machine in &cluster.machines {
             machine.set_lies(plan.weakness == Weakness::LyingDisks);
             machine.start();
@@ -173,13 +176,34 @@ impl Cluster {
         .await
     }
 
-    /// Changes the layout; each gateway hears of it a little later.
-    fn change(self: &Arc<Self>, change: impl FnOnce(&Layout) -> Layout) {
-        let epoch = {
+    async fn stored_layout(&self) -> (Layout, Revision) {
+        let found = control::read(&*self.store, &layout_key()).await;
+        found.expect("a read").expect("a layout")
+    }
+
+    /// Replaces the layout of revision `read`. Returns whether that was still the stored one.
+    async fn store_layout(&self, layout: &Layout, read: Option<Revision>) -> bool {
+        let newest = self.store.revision().await.expect("a revision");
+        let session = SessionId::new(OPERATOR_SESSIONS + newest.0);
+        self.store.open_session(session, "operator", UnixMillis(0)).await.expect("a session");
+        let mut batch = Batch::default();
+        control::put(&mut batch, layout_key(), read, layout).expect("JSON");
+        let outcome = self.store.commit(BatchId { session, sequence: 1 }, batch).await;
+        self.store.end_session(session).await.expect("ended");
+        matches!(outcome, Ok(Outcome::Committed(_)))
+    }
+
+    /// Reads the stored layout. If it has changed, each gateway learns of it a little later.
+    async fn follow_layout(self: &Arc<Self>) {
+        let (stored, _) = self.stored_layout().await;
+        let epoch = stored.epoch;
+        {
             let mut layout = self.layout.lock();
-            *layout = change(&layout);
-            layout.epoch
-        };
+            if epoch <= layout.epoch {
+                return;
+            }
+            *layout = stored;
+        }
         self.env.note(format_args!("layout {epoch}"));
         for at in 0..self.gateways.len() {
             let cluster = self.clone();
@@ -191,54 +215,54 @@ impl Cluster {
     }
 
     /// A drive that waits joins.
-    pub(crate) fn add_drive(self: &Arc<Self>) {
-        let layout = self.layout();
+    pub(crate) async fn add_drive(self: &Arc<Self>) {
+        let (layout, revision) = self.stored_layout().await;
         let all = self.machines.iter().flat_map(|m| m.drives().into_iter().map(|d| (d, m.id)));
+        let all: Vec<(DriveId, NodeId)> = all.collect();
         // One that has left may not come back: a new one would.
         let highest = layout.drives.iter().map(|drive| drive.id).max();
         if let Some((drive, node)) = all.into_iter().find(|(drive, _)| Some(*drive) > highest) {
             self.env.note(format_args!("drive {drive} joins"));
-            self.change(|layout| layout.with_drive(entry(drive, node)).expect("a new drive"));
+            let next = layout.with_drive(entry(drive, node)).expect("a new drive");
+            self.store_layout(&next, Some(revision)).await;
+            self.follow_layout().await;
         }
     }
 
     /// A drive is to leave, if enough stay.
-    pub(crate) fn drain_drive(self: &Arc<Self>) {
-        let active: Vec<DriveId> = self.layout().active().map(|drive| drive.id).collect();
+    pub(crate) async fn drain_drive(self: &Arc<Self>) {
+        let (layout, revision) = self.stored_layout().await;
+        let active: Vec<DriveId> = layout.active().map(|drive| drive.id).collect();
         if active.len() <= self.geometry.total() {
             return;
         }
         let Some(drive) = self.env.dice.pick(&active) else { return };
         self.env.note(format_args!("drive {drive} is to leave"));
-        self.leaving.lock().insert(drive, None);
-        self.change(|layout| {
-            layout.with_change(drive, |drive| drive.state = DriveRole::Draining).expect("there")
-        });
+        let next = layout.with_change(drive, |drive| drive.state = DriveRole::Draining);
+        self.store_layout(&next.expect("there"), Some(revision)).await;
+        self.follow_layout().await;
     }
 
-    /// Lets drives go that are to leave and that nobody needs.
+    /// Tries to remove each draining drive, as `drive remove` does.
     pub(crate) async fn release_drives(self: &Arc<Self>) {
-        let (now, epoch) = (self.env.time.now(), self.layout().epoch);
+        // A removal whose reply was lost may have committed since.
+        self.follow_layout().await;
         let Some(engine) = self.gateways.iter().find_map(Gateway::engine) else { return };
-        let knows = |gateway: &Gateway| {
-            gateway.engine().is_none_or(|engine| engine.layout().epoch >= epoch)
-        };
-        let all_know = self.gateways.iter().all(knows);
-        let leaving = self.leaving.lock().clone();
-        for (drive, since) in leaving {
-            match since {
-                None if all_know => _ = self.leaving.lock().insert(drive, Some(now)),
-                Some(since) if now >= since + WRITE_MAX => {
-                    if matches!(engine.is_needed(drive).await, Ok(false)) {
-                        self.leaving.lock().remove(&drive);
-                        self.env.note(format_args!("drive {drive} leaves"));
-                        self.change(|layout| layout.without_drive(drive).expect("there"));
-                    }
-                }
-                _ => {}
+        let drives = self.layout().drives;
+        for drive in drives.iter().filter(|drive| drive.state == DriveRole::Draining) {
+            let Ok(removal) = engine.judge_removal(Leaving::Drive(drive.id)).await else {
+                continue;
+            };
+            if let Ok(Some(_)) = removal.commit().await {
+                self.env.note(format_args!("drive {} leaves", drive.id));
             }
+            self.follow_layout().await;
         }
     }
+}
+
+fn layout_key() -> Key {
+    control::LAYOUT.key(&[]).expect("a key")
 }
 
 fn entry(id: DriveId, node: NodeId) -> Drive {

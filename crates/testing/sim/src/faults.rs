@@ -59,8 +59,8 @@ async fn one(cluster: &Arc<Cluster>) {
         9 => disturb(cluster, machine).await,
         10 => _ = cluster.destroy(drive, |machine| machine.replace(drive)).await,
         11 => _ = cluster.destroy(drive, |machine| machine.rot(drive)).await,
-        12 if dice.happens(500) => cluster.add_drive(),
-        12 => cluster.drain_drive(),
+        12 if dice.happens(500) => cluster.add_drive().await,
+        12 => cluster.drain_drive().await,
         13 => {
             gateway.clock.set_ahead_ms(dice.below(200_000_000) as i64 - 100_000_000);
             env.note(format_args!("the clock of gateway {} jumps", gateway.id));

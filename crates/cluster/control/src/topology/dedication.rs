@@ -117,7 +117,7 @@ fn with_dedication(layout: &Layout, id: DriveId) -> Result<Layout, LayoutError> 
     }
     let mut marked = layout.clone();
     marked.dedicated.insert(id);
-    layout::with_role(&marked, id, Some(role))
+    layout::with_role(&marked, id, role)
 }
 
 /// A drive in the role `metadata` gets `role`.
@@ -169,7 +169,7 @@ mod tests {
             (DriveRole::Draining, DriveRole::Draining),
             (DriveRole::Active, DriveRole::Metadata),
         ] {
-            layout = layout::with_role(&layout, FAST, Some(order)).expect("a drive");
+            layout = layout::with_role(&layout, FAST, order).expect("a drive");
             assert_eq!(role(&layout), expected);
         }
         let released = without_dedication(&layout, FAST, DriveRole::Active).expect("a drive");
@@ -179,7 +179,7 @@ mod tests {
 
     #[test]
     fn neither_direction_cancels_a_drain() {
-        let draining = layout::with_role(&machine(4), FAST, Some(DriveRole::Draining));
+        let draining = layout::with_role(&machine(4), FAST, DriveRole::Draining);
         let dedicated = with_dedication(&draining.expect("a drive"), FAST).expect("a drive");
         let released = without_dedication(&dedicated, FAST, DriveRole::Active).expect("a drive");
         assert_eq!([role(&dedicated), role(&released)], [DriveRole::Draining; 2]);

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use host::watch::{NewDriveError, REFILL_ORDER_LIFETIME};
 use membership::nodes::{self, NodeError, Role};
-use objects::Failure;
+use objects::{Failure, Leaving};
 use placement::{Drive, Layout};
 pub use placement::{DriveRole, DriveTier};
 use schemars::JsonSchema;
@@ -326,8 +326,12 @@ impl Operation for RemoveDrive {
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
         let id = find(control, self.id)?.id;
         let is_final = tenancy::formats::is_format_3(&*control.kv).await.map_err(Failure::from)?;
-        layout::check_removal(control, &[id], self.forced).await?;
-        layout::publish(control, |stored| stored.without_drive(id)).await?;
+        if self.forced {
+            layout::check_forced_removal(control, &[id]).await?;
+            layout::remove_forced(control, Leaving::Drive(id)).await?;
+        } else {
+            layout::remove_empty(control, Leaving::Drive(id)).await?;
+        }
         // The operator may pull the disk at once. The worker repeats and reports a failure.
         let _ = control.drives.files().refresh().await;
         Ok(ChangedDrive { id, wanted: None, note: (!is_final).then(|| BEFORE_FINALIZE.to_owned()) })
@@ -419,7 +423,7 @@ async fn assign_role(
     role: DriveRole,
 ) -> Result<ChangedDrive, DrivesError> {
     let node = find(control, id)?.node;
-    let wanted = Some(layout::role_on_node(role, has_role(control, node, Role::Data).await?));
+    let wanted = layout::role_on_node(role, has_role(control, node, Role::Data).await?);
     layout::publish(control, |stored| layout::with_role(stored, id, wanted)).await?;
     Ok(ChangedDrive { id, wanted: Some(find(control, id)?.state), note: None })
 }

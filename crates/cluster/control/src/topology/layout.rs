@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use host::records::{RecordError, change_layout};
 use kv::{KvStatus, MemberState};
 use net::DriveState;
-use objects::Failure;
-use placement::{DriveRole, Layout, LayoutError};
+use objects::{Failure, Leaving, RemovalError};
+use placement::{Drive, DriveRole, Layout, LayoutError};
 use types::{DriveId, ErrorKind};
 
 use crate::handles::Control;
@@ -78,6 +78,12 @@ impl OperationError for LayoutChangeError {
     }
 }
 
+impl From<kv::Contended> for LayoutChangeError {
+    fn from(error: kv::Contended) -> Self {
+        Self::Record(error.into())
+    }
+}
+
 /// The role of an enabled or disabled drive: on a node without the data role it only holds metadata replicas.
 pub(crate) fn role_on_node(role: DriveRole, holds_data: bool) -> DriveRole {
     match role {
@@ -86,20 +92,18 @@ pub(crate) fn role_on_node(role: DriveRole, holds_data: bool) -> DriveRole {
     }
 }
 
-/// `layout` with the drive in `role`, or without the drive for `None`. No role gives shards to a dedicated drive.
+/// `layout` with the drive in `role`. No role gives shards to a dedicated drive.
 pub(crate) fn with_role(
     layout: &Layout,
     id: DriveId,
-    role: Option<DriveRole>,
+    role: DriveRole,
 ) -> Result<Layout, LayoutError> {
     let holds_data = !layout.dedicated.contains(&id);
-    match role {
-        Some(role) => layout.with_change(id, |drive| drive.state = role_on_node(role, holds_data)),
-        None => layout.without_drive(id),
-    }
+    layout.with_change(id, |drive| drive.state = role_on_node(role, holds_data))
 }
 
-/// Stores the changed layout and applies it to this process. Other nodes follow the record.
+/// Stores the changed layout and applies it to this process. Other nodes follow the record. Drives leave only through
+/// [`remove_empty`] and [`remove_forced`], which exclude concurrent writes.
 pub(crate) async fn publish(
     control: &Control,
     change: impl Fn(&Layout) -> Result<Layout, LayoutError> + Send + Sync,
@@ -113,18 +117,74 @@ pub(crate) async fn publish(
     Ok(())
 }
 
-/// Refuses to remove drives that hold data or metadata, unless `forced`. Even then it refuses while waiting for repair would save objects.
-pub(crate) async fn check_removal(
+/// Removes drives, unless they hold data or metadata.
+pub(crate) async fn remove_empty(
+    control: &Control,
+    leaving: Leaving,
+) -> Result<(), LayoutChangeError> {
+    kv::transact(&control.runtime, || async {
+        let removal = match control.engine.judge_removal(leaving).await {
+            Ok(removal) => removal,
+            Err(error) => return Err(explain(control, error).await),
+        };
+        for drive in removal.drives() {
+            check_no_metadata(control, drive).await?;
+        }
+        removal.commit().await.map_err(unstored)
+    })
+    .await?;
+    follow_removal(control).await
+}
+
+/// Removes drives with all that they hold. [`check_forced_removal`] comes first.
+pub(crate) async fn remove_forced(
+    control: &Control,
+    leaving: Leaving,
+) -> Result<(), LayoutChangeError> {
+    kv::transact(&control.runtime, || async {
+        match control.engine.force_removal(leaving).await {
+            Ok(removal) => removal.commit().await.map_err(unstored),
+            Err(error) => Err(explain(control, error).await),
+        }
+    })
+    .await?;
+    follow_removal(control).await
+}
+
+/// Records the default geometry of the smaller layout, and applies both to this process.
+async fn follow_removal(control: &Control) -> Result<(), LayoutChangeError> {
+    publish(control, |stored| Ok(stored.clone())).await
+}
+
+async fn explain(control: &Control, error: RemovalError) -> LayoutChangeError {
+    match error {
+        RemovalError::InUse(drive) => LayoutChangeError::InUse(drive),
+        RemovalError::NotEmpty(drive) => match control.engine.remaining(drive).await {
+            Ok(left) => {
+                LayoutChangeError::NotEmpty { drive, shards: left.copies, bytes: left.bytes }
+            }
+            Err(failure) => failure.into(),
+        },
+        RemovalError::Layout(error) => RecordError::Layout(error).into(),
+        RemovalError::Failure(failure) => failure.into(),
+    }
+}
+
+/// The error for a removal whose commit has failed.
+fn unstored(failure: Failure) -> LayoutChangeError {
+    match failure {
+        Failure::Kv(error) => RecordError::Store("writing the control records", error).into(),
+        Failure::Unknown => RecordError::OutcomeUnknown.into(),
+        Failure::Contended => RecordError::Contended.into(),
+        failure => failure.into(),
+    }
+}
+
+/// Refuses a forced removal while waiting for repair would save objects.
+pub(crate) async fn check_forced_removal(
     control: &Control,
     drives: &[DriveId],
-    forced: bool,
 ) -> Result<(), LayoutChangeError> {
-    if !forced {
-        for drive in drives {
-            check_empty(control, *drive).await?;
-        }
-        return Ok(());
-    }
     let mut is_present = false;
     for drive in drives {
         is_present |= control.engine.look_at_drive(*drive).await.state != DriveState::Away;
@@ -145,30 +205,16 @@ pub(crate) async fn shutdown_warning(control: &Control, drives: &[DriveId]) -> O
     (!reasons.is_empty()).then(|| format!("Do not switch it off yet: {}.", reasons.join("; ")))
 }
 
-async fn check_empty(control: &Control, drive: DriveId) -> Result<(), LayoutChangeError> {
-    let engine = &control.engine;
-    // Requests in flight may still write to an active drive.
-    if engine.layout().drive(drive).is_some_and(|drive| drive.state == DriveRole::Active) {
-        return Err(LayoutChangeError::InUse(drive));
-    }
-    if engine.is_needed(drive).await? {
-        let left = engine.remaining(drive).await?;
-        return Err(LayoutChangeError::NotEmpty { drive, shards: left.copies, bytes: left.bytes });
-    }
-    check_no_metadata(control, drive).await
-}
-
-async fn check_no_metadata(control: &Control, drive: DriveId) -> Result<(), LayoutChangeError> {
+async fn check_no_metadata(control: &Control, drive: &Drive) -> Result<(), LayoutChangeError> {
     let KvStatus { engine, members, .. } = control.kv.status().await.map_err(Failure::from)?;
-    let (layout, dir) = (control.engine.layout(), &control.store.dir);
-    if engine == "lsm" && layout.drive(drive).is_some_and(|drive| dir.starts_with(&drive.path_hint))
-    {
-        return Err(LayoutChangeError::HasStore { drive, dir: dir.clone() });
+    let dir = &control.store.dir;
+    if engine == "lsm" && dir.starts_with(&drive.path_hint) {
+        return Err(LayoutChangeError::HasStore { drive: drive.id, dir: dir.clone() });
     }
-    let mut here = members.iter().filter(|member| member.drive == drive);
+    let mut here = members.iter().filter(|member| member.drive == drive.id);
     // A learner counts too: while the membership changes, the status shows voters as learners.
     if here.any(|member| member.state != MemberState::Down) {
-        return Err(LayoutChangeError::HasReplica(drive));
+        return Err(LayoutChangeError::HasReplica(drive.id));
     }
     Ok(())
 }

@@ -7,6 +7,7 @@ use host::node::NodeStatus;
 use kv::KvError;
 pub use membership::nodes::NodeState;
 use membership::nodes::{self, Node, Role};
+use objects::Leaving;
 use placement::DriveRole;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -239,16 +240,16 @@ impl Operation for RemoveNode {
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
         let (Self { id, forced }, records) = (self, &control.membership()?.records);
-        layout::check_removal(control, &drives_of(control, id), forced).await?;
         let removed = if forced {
+            layout::check_forced_removal(control, &drives_of(control, id)).await?;
             // The drives count as lost together with the node.
             let removed = nodes::remove(records, id, true).await?;
-            publish_role(control, id, None).await?;
+            layout::remove_forced(control, Leaving::Node(id)).await?;
             removed
         } else {
             // The record may only go when the layout has no drive of the node.
             nodes::get(records, id).await?;
-            publish_role(control, id, None).await?;
+            layout::remove_empty(control, Leaving::Node(id)).await?;
             nodes::remove(records, id, false).await?
         };
         end_sessions(control, id).await?;
@@ -304,15 +305,15 @@ async fn assign_role(
     role: DriveRole,
 ) -> Result<ChangedNode, NodesError> {
     let role = layout::role_on_node(role, node.facts.roles.contains(&Role::Data));
-    publish_role(control, node.id, Some(role)).await?;
+    publish_role(control, node.id, role).await?;
     Ok(ChangedNode { node: node.into(), note: None })
 }
 
-/// Gives all drives of `node` the role, or removes them for `None`.
+/// Gives all drives of `node` the role.
 async fn publish_role(
     control: &Control,
     node: NodeId,
-    role: Option<DriveRole>,
+    role: DriveRole,
 ) -> Result<(), LayoutChangeError> {
     layout::publish(control, move |stored| {
         let mut drives = stored.drives.iter().filter(|drive| drive.node == node);

@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use blobs::StoredBlob;
 use kv::{Batch, Guard, Key, Outcome, Write};
 use object_records::usage::UsageCounter;
 use object_records::{Kind, repair};
@@ -21,6 +22,7 @@ use types::Revision;
 
 use crate::engine::Engine;
 use crate::error::Failure;
+use crate::metadata::layout_guard::LayoutCheck;
 use crate::metadata::ledger::Ledger;
 use crate::metadata::pending::{Pending, TakenBytes};
 use crate::metadata::scan::place_of;
@@ -28,6 +30,8 @@ use crate::metadata::spans;
 
 /// How often a batch of unknown outcome is repeated under its id.
 const REPEATS_MAX: u32 = 4;
+/// How often a batch is judged again because a removal of drives has rewritten the fence.
+const JUDGEMENTS_MAX: u32 = 16;
 const REPEAT_BACKOFF: Backoff = Backoff::new(Duration::from_millis(4), Duration::MAX);
 
 /// Locks that operations on one key queue at once they have met a conflict: without them, the slowest of many
@@ -99,8 +103,9 @@ impl<'a> Committer<'a> {
         body: &mut TakenBytes,
     ) -> Result<Verdict, Failure> {
         let TakenBytes::Blob(pending) = body else { return self.commit(ledger.finish()).await };
-        ledger.record_blob(pending.home, pending.blob(), &self.engine.topology());
-        self.commit_blob(ledger.finish(), pending).await
+        let blob = self.engine.staying_copies(pending.blob()).await?;
+        ledger.record_blob(pending.home, &blob, &self.engine.topology());
+        self.commit_blob(ledger.finish(), &blob, pending).await
     }
 
     /// Commits a client's write, with its `body` if it has one, within the quotas of the bucket and its tenant. They limit
@@ -148,12 +153,17 @@ impl<'a> Committer<'a> {
         }
     }
 
-    /// Commits `batch`, which names `pending`. After a conflict or a refusal `pending` still owns the blob, and discards it when
-    /// dropped. After a commit or an unknown outcome the blob stays.
+    /// Commits `batch`, which records `pending` as `blob`. After a conflict or a refusal `pending` still owns the blob, and
+    /// discards it when dropped. After a commit or an unknown outcome the blob stays.
     ///
     /// # Errors
     /// As [`Self::commit`].
-    async fn commit_blob(&self, batch: Batch, pending: &mut Pending) -> Result<Verdict, Failure> {
+    async fn commit_blob(
+        &self,
+        batch: Batch,
+        blob: &StoredBlob,
+        pending: &mut Pending,
+    ) -> Result<Verdict, Failure> {
         // While the outcome is open, not even the caller's going away may discard the blob.
         pending.release();
         let verdict = match self.engine.commit_once(batch).await {
@@ -168,8 +178,8 @@ impl<'a> Committer<'a> {
             pending.hold();
             self.after_conflict().await;
         } else {
-            self.engine.recheck_slow_write(pending.home, pending.blob(), pending.began).await;
-            self.engine.note_written(pending.blob());
+            self.engine.recheck_slow_write(pending.home, blob, pending.began).await;
+            self.engine.note_written(blob);
         }
         Ok(verdict)
     }
@@ -233,14 +243,34 @@ impl Engine {
         runtime.clock.sleep(pause).await;
     }
 
-    /// Commits `batch` under a fresh id; while the outcome is unknown, repeats it under the same.
+    /// Commits `batch`, under a [guard on the layout](super::layout_guard) if it puts the record of a blob. A conflict
+    /// beyond the batch's own guards means that a new blob has a copy on a drive that was just removed.
     ///
     /// # Errors
-    /// [`Failure::Unknown`] when nobody can say; otherwise nothing was written.
+    /// [`Failure::Unknown`] when the outcome stays unknown; otherwise nothing was written.
     #[runtime::boxed]
-    pub(crate) async fn commit_once(&self, batch: Batch) -> Result<Verdict, Failure> {
+    pub(crate) async fn commit_once(&self, mut batch: Batch) -> Result<Verdict, Failure> {
+        let own_guards = batch.guards.len();
+        let own_writes = batch.writes.len();
+        for _ in 0..JUDGEMENTS_MAX {
+            if self.guard_layout(&mut batch).await? == LayoutCheck::Outdated {
+                return Ok(Verdict::Conflict(own_guards));
+            }
+            let verdict = self.commit_repeating(&batch).await?;
+            if verdict != Verdict::Conflict(own_guards) {
+                return Ok(verdict);
+            }
+            self.refresh_layout_view().await?;
+            batch.guards.truncate(own_guards);
+            batch.writes.truncate(own_writes);
+        }
+        Err(Failure::Contended)
+    }
+
+    /// Commits `batch` under a fresh id; while the outcome is unknown, repeats it under the same.
+    async fn commit_repeating(&self, batch: &Batch) -> Result<Verdict, Failure> {
         let id = self.next_batch_id();
-        let margin = smallest_margin(&batch);
+        let margin = smallest_margin(batch);
         let note = || margin.into_iter().for_each(|margin| self.inner.upkeep.margins.note(margin));
         // Before, for it may be visible at once; and behind it, for a census may begin and end meanwhile.
         note();
@@ -256,7 +286,7 @@ impl Engine {
                     if !self.inner.kv.is_sliced() {
                         self.inner.reads.saw(revision);
                     }
-                    self.note_shards(&batch, revision);
+                    self.note_shards(batch, revision);
                     note();
                     filed.into_iter().for_each(|filed| self.note_filed(filed));
                     return Ok(Verdict::Committed(revision));

@@ -23,6 +23,7 @@ mod plan;
 mod queue;
 mod rebalance;
 mod rebuild_blob;
+mod removal;
 mod retired;
 
 use std::collections::{HashSet, VecDeque};
@@ -51,6 +52,7 @@ pub(crate) use rebalance::Rebalancer;
 pub use rebalance::{Remaining, has_spare_room};
 pub(crate) use rebuild_blob::{Job, TURN};
 use rebuild_blob::{Look, Mended, Now};
+pub use removal::{DriveRemoval, Leaving, RemovalError};
 
 /// Tasks looked at together.
 const AT_ONCE: usize = 256;

@@ -21,12 +21,14 @@ use super::rebuild_blob::{Job, Mended};
 use crate::engine::Engine;
 use crate::error::Failure;
 use crate::metadata::commit::Verdict;
+use crate::metadata::layout_guard::LAYOUT_GUARD_OPS;
 use crate::metadata::ledger::Ledger;
 
 /// Conflicts over its tasks after which a blob's copies are given up.
 const CONFLICTS_MAX: usize = 4;
+const OPS_MAX: usize = SMALL_BATCH_MAX_OPS - LAYOUT_GUARD_OPS;
 /// A blob usually takes five guards and writes.
-const BLOBS_PER_BATCH: usize = (SMALL_BATCH_MAX_OPS - 2) / 5;
+const BLOBS_PER_BATCH: usize = (OPS_MAX - 2) / 5;
 
 /// New copies whose commit has an unknown outcome.
 pub(super) struct Doubt {
@@ -154,7 +156,7 @@ impl Engine {
         while let Some(copies) = left.pop() {
             let (own, location, whole) =
                 self.changes_for(copies.job, &copies.tasks, copies.made.copies());
-            if !parts.is_empty() && ops(&batch) + ops(&own) > SMALL_BATCH_MAX_OPS {
+            if !parts.is_empty() && ops(&batch) + ops(&own) > OPS_MAX {
                 left.push(copies);
                 break;
             }

@@ -124,9 +124,9 @@ pub struct Remaining {
 }
 
 impl Engine {
-    /// Whether anything would be missed without this drive: a blob that something refers to has a copy there. A drive that
-    /// is to leave the layout is first made draining, and left there until this is false. A write that began under an
-    /// older layout may make it true again until it ends. Blobs without references may still lie there: they never get
+    /// Whether anything would be missed without this drive: a blob that something refers to has a copy there. A write that
+    /// began under an older layout may make it true again, so a removal uses [`Self::judge_removal`].
+    /// Blobs without references may still lie there: they never get
     /// another one, and count only while a hold keeps them. Goes over blob records up to the first that is needed.
     ///
     /// # Errors

@@ -254,9 +254,12 @@ impl Engine {
         key: &[u8],
         value: &[u8],
     ) -> Result<ControlFlow<()>, Failure> {
-        let location = BlobLocation::of(&moving.new);
-        let new = NewBlob { location: &location, seal_id: moving.seal_id };
         for _ in 0..ATTEMPTS {
+            if moving.pending.is_some() {
+                moving.new = self.staying_copies(&moving.new).await?;
+            }
+            let location = BlobLocation::of(&moving.new);
+            let new = NewBlob { location: &location, seal_id: moving.seal_id };
             let switch = self.switch(moving.home, key, value, moving.old, new).await?;
             let Some(mut ledger) = switch else {
                 moving.left += usize::from(self.inner.kv.get(&key_of(key)?).await?.is_some());
