@@ -59,6 +59,7 @@ const CATALOG: &[(&str, &[MetricRow])] = &[
         ("undercroft_noncurrent_bytes", Gauge, "", "Bytes of noncurrent object versions"),
         ("undercroft_delete_markers", Gauge, "", "Delete markers"),
         ("undercroft_open_reads", Gauge, "", "Reads of object bodies in progress"),
+        ("undercroft_collection_horizon_age_seconds", Gauge, "", "How long open reads have held back the collection of all deleted data"),
         ("undercroft_upkeep_ranges", Gauge, "", "Ranges, of 1,024, whose blobs this machine repairs and collects"),
         ("undercroft_object_cache_hits_total", Counter, "", "Stripes that GETs took from the object cache"),
         ("undercroft_object_cache_misses_total", Counter, "", "Stripes that GETs sought there and took from the drives"),
