@@ -178,6 +178,14 @@ impl Shared {
     }
 }
 
+/// One measurement of a store and its file system.
+#[derive(Clone, Default)]
+struct DiskUse {
+    disk_bytes: u64,
+    warning: Option<String>,
+    is_out_of_room: bool,
+}
+
 /// The engine. Dropping it commits what is queued and closes it.
 pub struct Lsm {
     shared: Arc<Shared>,
@@ -185,7 +193,7 @@ pub struct Lsm {
     room: Arc<Room>,
     measurer: BlockingPool,
     /// The last measurement: bytes on disk, and the warning about room.
-    measured: Mutex<(u64, Option<String>)>,
+    measured: Mutex<DiskUse>,
     stopped: watch::Receiver<bool>,
     // Joined when dropped.
     _thread: Thread,
@@ -382,8 +390,10 @@ impl Kv for Lsm {
         let store = self.shared.store.lock().clone().ok_or_else(|| self.shared.why_unread())?;
         let room = self.room.clone();
         let measure = move || {
-            let warning = room.warning(room.space(&store));
-            store.disk_bytes().map(|bytes| (bytes, warning))
+            let space = room.space(&store);
+            let warning = room.warning(space);
+            let is_out_of_room = room.headroom(space) < kv::engine::Headroom::Enough;
+            store.disk_bytes().map(|disk_bytes| DiskUse { disk_bytes, warning, is_out_of_room })
         };
         if self.measurer.is_late(HANGS_AFTER) || self.shared.reads.is_late(HANGS_AFTER) {
             return Err(disk_hangs());
@@ -393,10 +403,10 @@ impl Kv for Lsm {
         if let Some(Ok(measured)) = measuring.await {
             *self.measured.lock() = measured?;
         }
-        let (disk_bytes, warning) = self.measured.lock().clone();
-        let trouble = match self.shared.queue.why_shut() {
+        let DiskUse { disk_bytes, warning, is_out_of_room } = self.measured.lock().clone();
+        let failure = match self.shared.queue.why_shut() {
             Some(shut @ (Shut::Failed(_) | Shut::Full(_))) => Some(shut.error().to_string()),
-            _ => warning,
+            _ => None,
         };
         Ok(KvStatus {
             engine: "lsm",
@@ -404,7 +414,8 @@ impl Kv for Lsm {
             disk_bytes,
             commits: self.shared.commits.load(Ordering::Relaxed),
             syncs: self.shared.syncs.load(Ordering::Relaxed),
-            trouble,
+            refuses_writes: is_out_of_room || failure.is_some(),
+            trouble: failure.or(warning),
             ..KvStatus::default()
         })
     }

@@ -243,6 +243,7 @@ async fn after_a_failed_write_nobody_is_told_more_than_is_known() {
         assert_eq!(commit(&store, 2, add(1)).await, Outcome::Unknown);
         assert_eq!(counter(&store).await, 1, "what may be lost is not seen");
         let status = store.status().await.expect("answers");
+        assert!(status.refuses_writes);
         assert!(status.trouble.is_some_and(|why| why.contains("read-only")));
         for _ in 0..2 {
             let refused = store.commit(id(3), add(1)).await.expect_err("read-only");
@@ -330,6 +331,7 @@ async fn a_nearly_full_disk_takes_only_what_removes_something() {
     let first = must(&store, 1, put("/a", b"1")).await;
     disk.available.store(3999, Ordering::Relaxed);
     assert!(matches!(store.commit(id(2), put("/b", b"1")).await, Err(KvError::Full(_))));
+    assert!(store.status().await.expect("answers").refuses_writes);
     must(&store, 3, delete.clone()).await;
     disk.available.store(999, Ordering::Relaxed);
     assert!(matches!(store.commit(id(4), delete.clone()).await, Err(KvError::Full(_))));

@@ -44,6 +44,11 @@ impl Shared {
         if threshold > 0 && unmeasured >= threshold {
             self.measure_room().await;
         }
+        self.headroom()
+    }
+
+    /// The headroom at the last measurement.
+    pub(super) fn headroom(&self) -> Headroom {
         *self.room.headroom.lock()
     }
 

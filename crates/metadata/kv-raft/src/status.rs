@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ::types::NodeId;
-use kv::engine::headroom;
+use kv::engine::{Headroom, headroom};
 use kv::{KvStatus, MemberState, MemberStatus};
 use openraft::async_runtime::watch::WatchReceiver as _;
 
@@ -88,6 +88,7 @@ pub(super) fn status(shared: &Shared) -> KvStatus {
         status.members.push(member);
     }
     show_line(shared, &membership, &mut status);
+    status.refuses_writes |= shared.headroom() < Headroom::Enough;
     status
 }
 

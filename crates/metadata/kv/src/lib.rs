@@ -418,7 +418,8 @@ pub struct KvStatus {
     /// Why the only copy is not as it should be, for people; `None` when all is well, and where there are members. It is
     /// not told to other processes.
     pub trouble: Option<String>,
-    /// Set while the store commits nothing, though it may serve reads. [`Self::trouble`] or that of a member has the cause.
+    /// Set while the store commits no new objects or items, though it may serve reads and deletes. [`Self::trouble`] or
+    /// that of a member has the cause.
     pub refuses_writes: bool,
     /// Risks in the set-up, each with its remedy.
     pub warnings: Vec<String>,

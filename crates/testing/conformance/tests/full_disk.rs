@@ -100,7 +100,7 @@ fn full_metadata_refuses_writes_takes_deletes_and_goes_on() {
     // A late merge can end both the refusals and the warning; the step then fills the store again.
     await_health(&server, |health| {
         step("refused");
-        health["status"] == "degraded" && health["problems"].to_string().contains("nearly full")
+        health["status"] == "unhealthy" && health["problems"].to_string().contains("nearly full")
     });
     step("empty");
     step("written");

@@ -45,6 +45,9 @@ async fn commits_are_refused_while_the_worst_disk_of_a_majority_is_full() {
     fill(&bed.disks[0], RESERVE / 16);
     look(&store).await;
     must(&store, 2, put("/a", b"2")).await;
+    let status = store.status().await.expect("answers");
+    assert!(!status.refuses_writes);
+    assert_eq!(status.members.iter().filter(|member| member.is_out_of_room()).count(), 1);
 
     // Two are. Nobody has to ask for it to be noticed, or for it to be over.
     fill(&bed.disks[1], RESERVE / 16);
@@ -61,6 +64,7 @@ async fn commits_are_refused_while_the_worst_disk_of_a_majority_is_full() {
         }
     };
     until("commits are refused", &mut refused).await;
+    assert!(store.status().await.expect("answers").refuses_writes);
     let before = value(&store, "/a").await;
     assert!(before.is_some(), "reads are answered");
     assert!(matches!(commit(1000, delete()).await, Err(KvError::Full(_))));

@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 use crate::control::{self, ControlKind};
-use crate::{Batch, Guard, Key, KvError, KvStatus, Write, lease};
+use crate::{Batch, Guard, Key, KvError, KvStatus, MemberStatus, Write, lease};
 
 /// Bytes that a batch may put for each key that it removes, and still make the store smaller.
 const PUT_BYTES_PER_DELETE: usize = 1024;
@@ -36,6 +36,10 @@ const OPERATOR_KINDS: [ControlKind; 14] = [
 /// Operators are warned before the reserve is reached: when this share of the file system's size is left above it, as a
 /// divisor, but not more than the reserve once more.
 const WARNING_SHARE: u64 = 50;
+
+// These two texts are part of the protocol: a replica's headroom reaches other processes only as its trouble.
+const NO_ROOM: &str = "its file system is full, and nothing is written any more: make room";
+const LOW_ROOM: &str = "its file system is nearly full, and it takes no new objects or items: make room, or delete something";
 
 /// How much room is left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -152,16 +156,21 @@ pub fn as_usual(available: u64, needed: u64, reserve: u64) -> u64 {
 /// it has left.
 pub fn warning(room: u64, total: u64, reserve: u64) -> Option<String> {
     let what = match Headroom::of(room, reserve) {
-        Headroom::None => "its file system is full, and nothing is written any more: make room",
-        Headroom::Scarce | Headroom::Low => {
-            "its file system is nearly full, and it takes no new objects or items: make room, or delete something"
-        }
+        Headroom::None => NO_ROOM,
+        Headroom::Scarce | Headroom::Low => LOW_ROOM,
         Headroom::Enough if room - reserve < (total / WARNING_SHARE).min(reserve) => {
             "its file system is nearly full: soon it will take no new objects or items"
         }
         Headroom::Enough => return None,
     };
     Some(what.to_owned())
+}
+
+impl MemberStatus {
+    /// Whether its disk has too little room for new objects and items.
+    pub fn is_out_of_room(&self) -> bool {
+        matches!(self.trouble.as_deref(), Some(NO_ROOM | LOW_ROOM))
+    }
 }
 
 impl KvStatus {
