@@ -13,7 +13,7 @@ mod message;
 mod rhythm;
 mod table;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,6 +61,15 @@ pub struct NodeStatus {
     pub facts: Facts,
 }
 
+/// The outcome of this node's own calls. A node that has just started or died is in neither set.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PeerReach {
+    /// The nodes that have answered in the last rounds.
+    pub reached: BTreeSet<NodeId>,
+    /// The nodes that have not, although their own calls or those of a third node show that they run.
+    pub missed: BTreeSet<NodeId>,
+}
+
 /// This node's part in the gossip. When it is dropped the node speaks no more; the others take it for dead once it does not
 /// answer them either.
 pub struct Gossip {
@@ -100,6 +109,11 @@ impl Gossip {
         let mut view = self.speaker.table.lock().view(self.speaker.now());
         view.insert(*node, own.status(true, Some(Duration::ZERO)));
         view
+    }
+
+    /// The nodes that this one can call, and those that it cannot.
+    pub fn reach(&self) -> PeerReach {
+        self.speaker.table.lock().reach(self.speaker.now())
     }
 
     /// Tells when a node has come, died, returned, been forgotten, or says something else of itself. Whoever asks for it before
@@ -163,7 +177,9 @@ impl Speaker {
         call.send(self.say()).await?;
         call.finish();
         let answer = call.receive().await?.ok_or_else(|| cut("no answer"))?;
-        self.hear(node, answer)
+        self.hear(node, answer)?;
+        self.table.lock().note_answer(self.now(), node);
+        Ok(())
     }
 
     /// What it has to say now. Of many nodes it tells of some, others each time.

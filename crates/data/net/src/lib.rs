@@ -41,7 +41,7 @@ use types::NodeId;
 pub use address::{InvalidAddress, NodeAddress, Transport};
 pub use carrier::{ShardTransport, ShardWriter};
 pub use fingerprint::{Fingerprint, InvalidFingerprint};
-pub use gossip::{Facts, Gossip, Membership, NodeStatus, TooManyFacts};
+pub use gossip::{Facts, Gossip, Membership, NodeStatus, PeerReach, TooManyFacts};
 pub use identity::{Authority, Identity, IdentityError, PendingKey, Validity};
 pub use limits::{Deadlines, ServeLimits};
 pub use link::{Call, Link, LinkError, Message, Refusal};

@@ -78,6 +78,8 @@ pub(crate) const JOIN_MESSAGE_MAX_BYTES: usize = 64 << 10;
 pub(crate) const GOSSIP_EVERY: Duration = Duration::from_millis(750);
 /// Whom nobody has heard for so long is dead: with [`GOSSIP_EVERY`], a lost node is noticed in 5 s.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_millis(4200);
+/// A node counts as reached for this long after it has answered a call: four rounds, so that one late answer is no cut.
+pub(crate) const REACHED_FOR: Duration = GOSSIP_EVERY.saturating_mul(4);
 /// Of nodes that were heard longer ago nothing is told: such news would still be on its way when they are held for dead.
 pub(crate) const HEARSAY_AGE_MAX: Duration = Duration::from_secs(2);
 /// Nodes that one message tells of, besides its speaker.

@@ -96,8 +96,15 @@ pub(super) async fn take_part(
     let (keyring, known) = (Arc::new(keyring), records.clone());
     let (workers, store) = (offers.workers, metadata_store(config, start, offers.whereabouts));
     let mover = store.follower(runtime);
-    let teller =
-        StatusServer::new(workers.clone(), duty.clone(), engine.clone(), files, known, mover);
+    let teller = StatusServer::new(
+        start.node,
+        workers.clone(),
+        duty.clone(),
+        engine.clone(),
+        files,
+        known,
+        mover,
+    );
     let machine = ServerProbe::new(followed.as_ref().map(|own| own.id), &offers.source);
     let usage = usage_handle(config, start, engine, writer.clone(), machine);
     let schedules = config.backups.schedules(&cluster.record).into_iter();

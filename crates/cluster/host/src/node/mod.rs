@@ -2,6 +2,7 @@
 //! applies the cluster's changes. A machine that never had a `--node-url` has no [`Node`].
 
 mod certificate;
+mod connectivity;
 mod departures;
 mod directory;
 mod files;
@@ -16,7 +17,7 @@ mod upkeep_lease;
 mod worker_status;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
@@ -45,6 +46,7 @@ use serving::{ForRecords, ForReplicas, Services};
 
 pub use crate::home::{CERTIFICATE, FACTS};
 pub use certificate::{CERTIFICATE_ADVICE, certificate_fault, certificate_fault_at_rest};
+pub use connectivity::Connectivity;
 pub use departures::DepartedGateways;
 pub use files::{NodeFiles, Reach, everything};
 pub use joining::{Invitations, OldDrives, become_node};
@@ -112,6 +114,10 @@ pub struct Node {
     client: OnceLock<Arc<Client>>,
     /// Hears of the others; unset as long as it has no certificate.
     hearing: Mutex<Option<JoinHandle<()>>>,
+    /// Weak, because the gossip must end with `hearing`.
+    gossip: Mutex<Weak<Gossip>>,
+    /// On the monotonic clock.
+    metadata_read_at: Mutex<Option<Duration>>,
     runtime: Runtime,
 }
 
@@ -142,6 +148,8 @@ impl Node {
             listener: tokio::sync::Mutex::new(None),
             client: OnceLock::new(),
             hearing: Mutex::new(None),
+            gossip: Mutex::default(),
+            metadata_read_at: Mutex::default(),
             runtime,
         };
         if let Some((facts, identity)) = found {
@@ -243,6 +251,7 @@ impl Node {
             Ok(_) => nodes::describe(records, id, self.described()).await,
         };
         let known = known.context("this node cannot be recorded")?;
+        self.note_metadata_read();
         if !known.state.is_trusted() {
             bail!("this machine was shut out of the cluster: it is {}", known.state.name());
         }
@@ -314,6 +323,8 @@ impl Node {
         let gossip =
             Gossip::start(id, incarnation, Told::new(facts)?, self.directory.clone(), runtime);
         self.services.gossip.set(gossip.answer());
+        let gossip = Arc::new(gossip);
+        *self.gossip.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(&gossip);
         let hearing = tokio::spawn(async move {
             let mut changes = gossip.changes();
             loop {

@@ -3,7 +3,7 @@
 //! the requests that an operator traces.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use types::{DriveId, NodeId, UnixMillis};
 
 use super::Node;
+use super::connectivity::Connectivity;
 use super::directory::Directory;
 use super::upkeep_lease::UpkeepLease;
 use super::worker_status::WorkerStatus;
@@ -29,6 +30,8 @@ use crate::metadata::cluster_move::{MoveFollower, MoveStep};
 
 /// The timeout of a question to another node.
 const PATIENCE: Duration = Duration::from_secs(2);
+/// How long a status waits for a read of the metadata. The caller's own patience must also cover the round trip.
+const READ_PATIENCE: Duration = Duration::from_millis(150);
 
 /// What is asked. A node of an older release answers everything as if it were `{}`.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -111,6 +114,9 @@ pub struct NodeStatus {
     /// See [`runtime::Throttle::load_percent`]; absent before 0.4.
     #[serde(default)]
     pub(super) load_percent: u8,
+    /// What it reaches; absent before 0.5.
+    #[serde(default)]
+    connectivity: Option<Connectivity>,
 }
 
 impl NodeStatus {
@@ -135,6 +141,8 @@ pub struct PeerDamage {
     pub unrecoverable: u64,
     /// The places that hold the keyring, for each node that answered; `None` from an older release.
     pub keyring_holders: BTreeMap<NodeId, Option<KeyringHolders>>,
+    /// What each node that answered reaches; `None` from an older release.
+    pub connectivity: BTreeMap<NodeId, Option<Connectivity>>,
 }
 
 /// Collects the damage from the nodes that answer within `patience`.
@@ -149,6 +157,7 @@ pub async fn damage_of_others(node: &Node, patience: Duration) -> PeerDamage {
         smallest_margin: answers.values().filter_map(|status| status.smallest_margin).min(),
         on_duty: on_duty().map(|(id, _)| *id).collect(),
         unrecoverable: on_duty().filter_map(|(_, status)| status.unrecoverable).sum(),
+        connectivity: answers.iter().map(|(id, it)| (*id, it.connectivity.clone())).collect(),
         keyring_holders: answers.into_iter().map(|(id, it)| (id, it.keyring_holders)).collect(),
     }
 }
@@ -156,6 +165,8 @@ pub async fn damage_of_others(node: &Node, patience: Duration) -> PeerDamage {
 /// Answers other nodes with the status of this one.
 #[derive(Clone)]
 pub struct StatusServer {
+    /// Weak, because the node's listener holds this value.
+    node: Weak<Node>,
     workers: Arc<Workers>,
     pub(super) duty: UpkeepLease,
     pub(super) engine: Engine,
@@ -170,6 +181,7 @@ pub struct StatusServer {
 impl StatusServer {
     /// Reports the `workers`, whether this node has the `duty`, and the `keyring`.
     pub fn new(
+        node: Option<&Arc<Node>>,
         workers: Arc<Workers>,
         duty: UpkeepLease,
         engine: Engine,
@@ -178,7 +190,8 @@ impl StatusServer {
         mover: MoveFollower,
     ) -> Self {
         let requests = Arc::new(RequestTap::new(duty.clock.clone()));
-        Self { workers, duty, engine, keyring, records, mover: Arc::new(mover), requests }
+        let node = node.map(Arc::downgrade).unwrap_or_default();
+        Self { node, workers, duty, engine, keyring, records, mover: Arc::new(mover), requests }
     }
 
     /// The current status of this node.
@@ -198,6 +211,16 @@ impl StatusServer {
             unrecoverable: Some(figures.unrecoverable),
             keyring_holders: Some(self.keyring.holders()),
             load_percent: self.engine.throttle().load_percent(),
+            connectivity: self.node.upgrade().map(|node| node.connectivity()),
+        }
+    }
+
+    /// Reads the metadata if `cluster-watch` has not: that worker may be paused, or rest after an outage.
+    async fn renew_metadata_read(&self) {
+        let Some(node) = self.node.upgrade().filter(|node| !node.reads_metadata()) else { return };
+        let read = membership::sweeps::last(&self.records);
+        if let Some(Ok(_)) = runtime::timeout(&*self.duty.clock, READ_PATIENCE, read).await {
+            node.note_metadata_read();
         }
     }
 
@@ -242,7 +265,10 @@ impl Answer for StatusServer {
             Question { duty: true, .. } => {
                 serde_json::to_vec(&DutyAnswer { has_duty: self.duty.is_ours() })
             }
-            Question { .. } => serde_json::to_vec(&self.status()),
+            Question { .. } => {
+                self.renew_metadata_read().await;
+                serde_json::to_vec(&self.status())
+            }
         };
         let Ok(text) = text else { return };
         // Whoever asked may have gone.

@@ -228,6 +228,7 @@ impl SyncWorker {
         if let Some(revision) = membership::sweeps::last(&self.records).await? {
             self.engine.note_sweep_request(revision);
         }
+        self.followed.node.note_metadata_read();
         Ok(())
     }
 

@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use types::NodeId;
 
-use super::NodeStatus;
 use super::facts::Facts;
 use super::message::Heard;
 use super::rhythm::Rhythm;
+use super::{NodeStatus, PeerReach};
 use crate::limits::{
-    FORGOTTEN_AFTER, GOSSIP_EVERY, GOSSIP_NODES_MAX, HEARSAY_AGE_MAX, SILENCE_MAX,
+    FORGOTTEN_AFTER, GOSSIP_EVERY, GOSSIP_NODES_MAX, HEARSAY_AGE_MAX, REACHED_FOR, SILENCE_MAX,
 };
 
 /// What a node says of itself.
@@ -45,6 +45,10 @@ struct Known {
     spoke_at: Option<Duration>,
     /// When anybody heard it.
     heard_at: Option<Duration>,
+    /// When it last answered a call of this node.
+    answered_at: Option<Duration>,
+    /// When it last started, or returned from the dead.
+    alive_since: Duration,
     rhythm: Rhythm,
     is_alive: bool,
 }
@@ -54,7 +58,23 @@ impl Known {
     fn judge(&mut self, at: Duration) -> bool {
         let silence = self.heard_at.map(|heard_at| at.saturating_sub(heard_at));
         let is_alive = silence.is_some_and(|silence| !self.rhythm.is_broken(silence));
+        if !self.is_alive {
+            self.alive_since = at;
+        }
         std::mem::replace(&mut self.is_alive, is_alive) != is_alive
+    }
+
+    fn set_word(&mut self, at: Duration, word: Word) {
+        if word.incarnation != self.word.incarnation {
+            self.alive_since = at;
+        }
+        self.word = word;
+    }
+
+    /// Compares with its last sign of life, and not with the present, so that a death never looks like a cut line.
+    fn is_missed(&self) -> bool {
+        let unanswered_since = self.answered_at.unwrap_or_default().max(self.alive_since);
+        self.is_alive && self.heard_at > Some(unanswered_since + REACHED_FOR)
     }
 }
 
@@ -68,8 +88,29 @@ impl Table {
         }
         (known.spoke_at, known.heard_at) = (Some(at), Some(at));
         let says_new = known.word != word;
-        known.word = word;
+        known.set_word(at, word);
         known.judge(at) || says_new
+    }
+
+    /// Records that `node` has answered a call of this node.
+    pub(super) fn note_answer(&mut self, now: Duration, node: NodeId) {
+        let at = self.listening.until(now);
+        if let Some(known) = self.nodes.get_mut(&node) {
+            known.answered_at = Some(at);
+        }
+    }
+
+    pub(super) fn reach(&mut self, now: Duration) -> PeerReach {
+        let at = self.listening.until(now);
+        let mut reach = PeerReach::default();
+        for (node, known) in &self.nodes {
+            if known.answered_at.is_some_and(|answered_at| at <= answered_at + REACHED_FOR) {
+                reach.reached.insert(*node);
+            } else if known.is_missed() {
+                reach.missed.insert(*node);
+            }
+        }
+        reach
     }
 
     /// Somebody has heard `node` say this, `age` ago. Whether that is news.
@@ -90,7 +131,7 @@ impl Table {
         let is_newer = known.heard_at.is_none() || word.incarnation > known.word.incarnation;
         let says_new = !speaks_here && is_newer;
         if says_new {
-            known.word = word;
+            known.set_word(at, word);
         }
         known.heard_at = known.heard_at.max(Some(at.saturating_sub(age)));
         known.judge(at) || says_new
@@ -168,6 +209,44 @@ mod tests {
     const A: NodeId = NodeId::new(1);
     const B: NodeId = NodeId::new(2);
     const NONE: Duration = Duration::ZERO;
+
+    #[test]
+    fn only_an_answer_to_an_own_call_proves_a_line() {
+        let mut table = Table::default();
+        let mut now = NONE;
+        let mut rounds = |count: u32, round: fn(&mut Table, Duration)| {
+            let mut reach = PeerReach::default();
+            let mut was_missed = false;
+            for _ in 0..count {
+                now += GOSSIP_EVERY;
+                round(&mut table, now);
+                table.review(now, &[A], &[]);
+                reach = table.reach(now);
+                was_missed |= !reach.missed.is_empty();
+            }
+            assert_eq!(was_missed, !reach.missed.is_empty());
+            reach
+        };
+        let answers: fn(&mut Table, Duration) = |table, now| {
+            table.hear(now, A, Word::default());
+            table.note_answer(now, A);
+        };
+        let calls: fn(&mut Table, Duration) = |table, now| {
+            table.hear(now, A, Word::default());
+        };
+        let is_relayed: fn(&mut Table, Duration) = |table, now| {
+            table.hear_of(now, A, Word::default(), NONE);
+        };
+        let reached = PeerReach { reached: [A].into(), ..PeerReach::default() };
+        let missed = PeerReach { missed: [A].into(), ..PeerReach::default() };
+        assert_eq!(rounds(2, calls), PeerReach::default(), "it has only just started");
+        for cut in [calls, is_relayed] {
+            assert_eq!(rounds(1, answers), reached);
+            assert_eq!(rounds(6, cut), missed);
+        }
+        assert_eq!(rounds(1, answers), reached);
+        assert_eq!(rounds(12, |_, _| ()), PeerReach::default(), "it has died");
+    }
 
     fn word(incarnation: u64, url: &str) -> Word {
         let facts = Facts::new([("url".to_owned(), url.to_owned())].into()).expect("few");
