@@ -334,7 +334,14 @@ impl Watched {
                 orders.note_recreated(id);
                 tracing::warn!("{}", refilled(id, &path));
             }
-            maker.open(&path)
+            let store = maker.open(&path)?;
+            // What has returned may be an older image of the drive. The mark must be there before the drive serves.
+            if store.drive_identity().drive == id
+                && store.drive_identity().cluster == maker.cluster()
+            {
+                maker.mark_unverified(&store);
+            }
+            Ok(store)
         });
         self.task = Some((Task::Open(opened), now));
     }

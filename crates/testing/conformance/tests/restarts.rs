@@ -39,8 +39,6 @@ fn a_start_sweeps_unless_the_drives_are_as_an_orderly_stop_left_them() {
 
     // A drive was rolled back to the stop before.
     std::fs::write(&mark, older).expect("written");
-    start(DOUBTED).stop();
-    // That process ended before its sweep.
     sweep_and_stop(start(DOUBTED));
 
     start(CLEAN).kill9();

@@ -18,7 +18,7 @@ use host::cluster::Cluster;
 use host::metadata::Whereabouts;
 use host::node::{ClusterSync, Sweeps};
 use host::places::Mode;
-use host::restart::RestartCheck;
+use host::restart::{LateCount, RestartCheck};
 use host::secrets::Keys;
 use host::secrets::admin_token;
 use host::watch::DriveWatch;
@@ -64,6 +64,9 @@ pub(super) async fn serve_engine(
     let listeners = early.bind_rest(config, is_gateway, tables.is_some(), obstacle).await?;
     let whereabouts = Whereabouts::new(cluster.metadata_location(&config.meta));
     let source = health_source(start, &engine, &whereabouts, &workers, &secrets);
+    let sweeps = Sweeps::new(engine.clone(), followed.is_some());
+    let restart = RestartCheck::new(cluster, engine.clone(), sweeps.clone());
+    let late_counts = restart.check().await;
     let mut census = CensusWorker::new(&source);
     let data = data_facts(config, cluster, &engine, &mut census).await;
     let switch =
@@ -71,7 +74,6 @@ pub(super) async fn serve_engine(
     let one_address = tables.is_some().then(switch);
     let is_one_address = tables::is_one_address(one_address.as_deref(), runtime).await;
     let banner = banner(config, cluster, &keys, &listeners, data, &secrets, is_one_address);
-    let sweeps = Sweeps::new(engine.clone(), followed.is_some());
     let watch = drive_watch(config, cluster, sweeps.clone());
     let (files, access_keys) = (cluster.maker.files(), secrets.access_keys.clone());
     let token = admin_token::find(config.admin_token.clone(), files, &*runtime.entropy)?;
@@ -124,9 +126,8 @@ pub(super) async fn serve_engine(
     let mut following = JoinSet::new();
     following.spawn(async move { access_keys.follow().await });
     following.spawn(control.quotas.clone().follow());
-    let restart = RestartCheck::new(cluster, engine, sweeps);
-    let mut checking = JoinSet::new();
-    checking.spawn(restart.clone().check());
+    let _checking: JoinSet<()> = late_counts.into_iter().map(LateCount::finish).collect();
+    restart.prepare_stop().await;
     let setup = Arc::new(cluster_setup(config, start, &identities, &control, tables.clone()));
     control.setup.get_or_init(|| setup.clone());
     if let Some(file) = &config.setup {

@@ -1,8 +1,9 @@
 //! Makes, opens and closes the drives of one cluster; the start and the watch both do it this way.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::path::Path;
-use std::sync::{Arc, mpsc};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 use std::time::Duration;
 
 use runtime::disk::Disk;
@@ -15,6 +16,13 @@ use super::remade::Remade;
 use crate::detached::on_thread;
 use crate::home::MachineFiles;
 
+/// Whether the drive with this mark only lacks the proof that it is current, and is not known to have lost a shard.
+///
+/// Such a mark is a number below 2^32. Any other is a random number of 64 bits, and release 0.4 treats both alike.
+pub fn is_unverified(refill: RefillId) -> bool {
+    u32::try_from(refill.get()).is_ok()
+}
+
 /// See the module. Cheap to clone.
 #[derive(Clone)]
 pub struct Maker {
@@ -22,6 +30,8 @@ pub struct Maker {
     runtime: Runtime,
     cluster: String,
     remade: Arc<Remade>,
+    /// The drives that this process has made, and how often it has opened each since.
+    made: Arc<Mutex<BTreeMap<DriveId, u32>>>,
     /// How drives are used.
     pub(super) options: StoreOptions,
 }
@@ -35,7 +45,7 @@ impl Maker {
         remade: Remade,
     ) -> Self {
         let (remade, options) = (Arc::new(remade), StoreOptions::default());
-        Self { disk, runtime, cluster, remade, options }
+        Self { disk, runtime, cluster, remade, made: Arc::default(), options }
     }
 
     /// The disk that the drives are on.
@@ -65,6 +75,7 @@ impl Maker {
     pub fn make(&self, path: &Path, drive: DriveId, node: NodeId) -> Result<Identity, OpenError> {
         let identity = self.identity(drive, node);
         Store::format(self.disk.clone(), path, &identity)?;
+        self.made().insert(drive, 0);
         Ok(identity)
     }
 
@@ -86,7 +97,30 @@ impl Maker {
     }
 
     fn new_refill(&self) -> RefillId {
-        RefillId::new(self.runtime.entropy.nonzero_u64())
+        RefillId::new(self.runtime.entropy.nonzero_u64() | (1 << 63))
+    }
+
+    fn made(&self) -> MutexGuard<'_, BTreeMap<DriveId, u32>> {
+        self.made.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Makes an open drive count as lost until a sweep has found all its shards, and returns its mark. A drive that was
+    /// made just before it opened cannot lack any, and gets none. Blocks.
+    pub(crate) fn mark_unverified(&self, store: &Store) -> Option<RefillId> {
+        let drive = store.drive_identity().drive;
+        if self.made().get(&drive) == Some(&1) {
+            return None;
+        }
+        // Always a new number, so that a sweep that began earlier cannot remove the mark.
+        let refill = match store.status().refill {
+            Some(former) if !is_unverified(former) => self.new_refill(),
+            _ => RefillId::new((self.runtime.entropy.nonzero_u64() >> 32) | 1),
+        };
+        // The store keeps the mark in memory even then, and writes no stop mark, so the next start sets it again.
+        if let Err(error) = store.refill(refill) {
+            tracing::warn!(%drive, %error, "cannot store that the drive awaits a sweep");
+        }
+        Some(refill)
     }
 
     fn identity(&self, drive: DriveId, node: NodeId) -> Identity {
@@ -108,6 +142,7 @@ impl Maker {
         let (disk, runtime) = (self.disk.clone(), self.runtime.clone());
         let store = Store::open(disk, runtime, path, self.options.clone())?;
         let identity = store.drive_identity();
+        self.made().entry(identity.drive).and_modify(|opens| *opens += 1);
         if identity.cluster == self.cluster && self.remade.is_former(identity) {
             tracing::warn!(
                 drive = %identity.drive,
@@ -154,5 +189,14 @@ impl Maker {
             done = waited => Some(done),
             () = self.runtime.clock.sleep(limit) => None,
         }
+    }
+}
+
+#[cfg(test)]
+impl Maker {
+    /// The maker of a new process, whose machine has its files in `meta`.
+    pub(crate) fn for_tests(disk: Arc<dyn Disk>, meta: &Path) -> Self {
+        let files = MachineFiles::in_directory(disk.clone(), meta).expect("readable");
+        Self::new(disk, Runtime::real(), "c1".to_owned(), Remade::read(files))
     }
 }

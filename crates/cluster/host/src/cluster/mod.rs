@@ -45,6 +45,7 @@ use types::{AccountId, DriveId, NodeId, SessionId};
 pub use crate::detached::on_thread;
 pub use machine_files::{CopyKeeper, metadata_directory};
 pub(crate) use maker::Maker;
+pub use maker::is_unverified;
 pub use mounts::{MountEntry, disk_of, mount_of};
 pub use offline::{
     AtRest, SNAPSHOT_LIFE, drive_dirs, metadata_at_rest, metadata_found, metadata_refusal,
@@ -492,7 +493,7 @@ impl Cluster {
     /// Drives of this machine that were lost and made again empty, and lack shards until repair has refilled them.
     pub fn refilling(&self) -> usize {
         let open = self.carrier.drives().into_iter().filter_map(|id| self.carrier.store_of(id));
-        open.filter(|store| store.status().refill.is_some()).count()
+        open.filter_map(|store| store.status().refill).filter(|it| !is_unverified(*it)).count()
     }
 
     /// Whether other machines have drives, too.

@@ -133,6 +133,8 @@ async fn dev_makes_a_removed_drive_anew_and_asks_for_a_sweep() {
         };
         place.until("another store", is_new).await;
         assert_eq!(place.cluster.carrier.status(id).await.state, DriveState::Up);
+        let refill = place.cluster.carrier.status(id).await.refill;
+        assert!(refill.is_some_and(|it| !crate::cluster::is_unverified(it)), "it is empty");
         let identity = Store::identity(Arc::new(RealDisk), &place.path(&name)).expect("read");
         assert_eq!(identity.map(|identity| identity.drive), Some(id));
         assert!(place.trouble(node).is_none() && place.attached(1));
@@ -161,6 +163,8 @@ async fn serve_leaves_an_empty_place_alone_and_says_what_to_do() {
     place.until("back", |place| place.attached(2)).await;
     assert!(place.trouble(2).is_none());
     assert_eq!(place.sweeps.load(Ordering::SeqCst), 1);
+    let refill = place.cluster.carrier.status(place.id(2)).await.refill;
+    assert!(refill.is_some_and(crate::cluster::is_unverified), "it may be an older image");
     place.close().await;
 }
 
