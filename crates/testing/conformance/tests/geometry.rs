@@ -165,7 +165,7 @@ fn a_backup_outlasts_drains_and_leaves_the_store_healthy() {
     for id in ["c", "d"].map(|name| field_of(&home, name, "id")) {
         ask(&home, &["drive", "drain", &id]).succeeded();
         until(&server, |_| ask(&home, &["drive", "remove", &id]).status.success());
-        await_tolerance(&server);
+        until(&server, |health| health["status"] == "healthy");
     }
     until(&server, |health| says(health, "only older backups need"));
     server.stop();
@@ -173,7 +173,7 @@ fn a_backup_outlasts_drains_and_leaves_the_store_healthy() {
     ask(&home, &["meta", "restore", "backup", "--yes", "--data", "a", "--data", "b"]).succeeded();
     let server = start(&launch(&["a", "b"]));
     objects(&server, &home, "check-many", "4");
-    await_tolerance(&server);
+    until(&server, |health| health["status"] == "healthy");
     pull(&server, &home, "b");
     objects(&server, &home, "check-many", "4");
 }

@@ -90,7 +90,8 @@ fn forced_removals_count_what_they_give_up_and_health_admits_it() {
     server.await_log("7 objects cannot be read");
     // Only the backup's hold keeps the lost blobs after this.
     put_seven(&server, &home);
-    await_health(&server, |health| figures.map(|name| health[name].clone()) == [1, 0, 0]);
+    // Neither of two drives may be lost, because a write needs both.
+    await_health(&server, |health| figures.map(|name| health[name].clone()) == [0, 0, 0]);
     server.stop();
 }
 

@@ -94,6 +94,7 @@ pub(super) fn banner(
         refilled: cluster.refilling(),
         data_bears: counted
             .as_ref()
+            .filter(|data| data.unverified.is_empty())
             .map(|data| geometry.parity().min(data.tolerance().drives as usize)),
         unreadable_objects: counted.map_or(0, |data| data.unreadable_objects),
         has_others: cluster.has_others(),

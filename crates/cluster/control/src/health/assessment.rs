@@ -8,7 +8,8 @@ use runtime::Activity;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::report::{DriveReport, MetadataReport, Report, WorkerReports};
+use super::outlook::{Loss, Need};
+use super::report::{MetadataReport, Report, WorkerReports};
 
 /// The overall judgement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -29,6 +30,8 @@ pub struct Assessment {
     pub status: Status,
     /// The further losses that data, new writes, metadata and keyring all tolerate.
     pub may_be_lost: Tolerance,
+    /// The further losses that the metadata alone tolerates.
+    pub metadata_may_be_lost: Tolerance,
     /// One sentence for each risk that follows from the operator's choices. These leave the status as it is.
     pub warnings: Vec<String>,
     /// One sentence for each problem.
@@ -41,9 +44,10 @@ pub struct Assessment {
 
 /// Judges `report`.
 pub fn assess(report: &Report) -> Assessment {
-    let up = report.drives().filter(|drive| drive.state == DriveState::Up).count();
-    let mut problems = drive_problems(report.drives());
-    if up == 0 {
+    let outlook = report.outlook(&Loss::default());
+    let mut problems = report.line_problems();
+    problems.extend(drive_problems(report));
+    if !outlook.meets(&[Need::AnyWritableDrive]) {
         problems.push("no drive takes writes".to_owned());
     }
     problems.extend(report.redundancy.problems());
@@ -51,6 +55,9 @@ pub fn assess(report: &Report) -> Assessment {
         problems.insert(0, "the metadata store does not answer".to_owned());
     }
     problems.extend(metadata_problems(report));
+    if report.metadata.available && !outlook.meets(&[Need::MetadataWrites]) {
+        problems.push("the metadata accepts no new objects or items".to_owned());
+    }
     let (worker_problems, mut notes) = workers(&report.workers, &report.metadata);
     notes.extend(report.notes.iter().cloned());
     if !report.metadata.members.is_empty()
@@ -58,18 +65,17 @@ pub fn assess(report: &Report) -> Assessment {
     {
         notes.push("each metadata replica needs a drive of its own: add a drive".to_owned());
     }
-    if !report.metadata.available && !report.metadata.members.is_empty() {
+    if !report.metadata.has_majority() {
         notes.insert(0, NO_MAJORITY.to_owned());
     }
     problems.extend(worker_problems);
     problems.extend(report.problems.iter().cloned());
-    let of_records = report.records_tolerance().drives;
-    let of_keyring = report.keyring.drives_may_be_lost(&report.nodes).unwrap_or(u32::MAX);
+    let of_records = outlook
+        .tolerance(|need| !matches!(need, Need::KeyringCopies | Need::WritableDrives))
+        .drives;
+    let of_keyring = outlook.tolerance(|need| need == Need::KeyringCopies).drives;
     problems.extend(report.keyring.problem(of_keyring < of_records));
-    let unreadable = report.redundancy.unreadable_objects > 0 || report.keyring.blocks_objects;
-    let broken =
-        unreadable || up == 0 || !report.metadata.is_readable() || report.metadata.refuses_writes;
-    let status = match (broken, problems.is_empty()) {
+    let status = match (outlook.is_broken(), problems.is_empty()) {
         (true, _) => Status::Unhealthy,
         (false, false) => Status::Degraded,
         (false, true) => Status::Healthy,
@@ -79,7 +85,8 @@ pub fn assess(report: &Report) -> Assessment {
     let warnings = of_metadata.cloned().chain(report.redundancy.warnings()).collect();
     Assessment {
         status,
-        may_be_lost: report.tolerance(),
+        may_be_lost: outlook.tolerance(|_| true),
+        metadata_may_be_lost: outlook.tolerance(|need| need == Need::Quorum),
         warnings,
         problems,
         notes,
@@ -116,34 +123,18 @@ fn workers(workers: &WorkerReports, metadata: &MetadataReport) -> (Vec<String>, 
     (problems, notes)
 }
 
-/// What this process can do for clients now.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Readiness {
-    /// It answers requests: the metadata answers, and it has the keyring that objects need. Otherwise a balancer should avoid it.
-    pub serves: bool,
-    /// It takes new objects, too.
-    pub takes_writes: bool,
-}
-
-/// Judges whether clients should be sent here. Objects that cannot be read because of their drives are no reason not to:
-/// another process could not read them either.
-pub fn readiness(report: &Report) -> Readiness {
-    let mut drives = report.nodes.iter().flat_map(|node| &node.drives);
-    let serves = report.metadata.available && !report.keyring.blocks_objects;
-    let takes_writes = serves
-        && !report.metadata.refuses_writes
-        && drives.any(|drive| drive.state == DriveState::Up);
-    Readiness { serves, takes_writes }
-}
-
-fn drive_problems<'a>(drives: impl Iterator<Item = &'a DriveReport>) -> Vec<String> {
-    drives
+fn drive_problems(report: &Report) -> Vec<String> {
+    report
+        .drives()
         .filter_map(|drive| {
             let what = match drive.state {
+                DriveState::Up if drive.is_silent => "did not answer in time and counts as lost",
+                DriveState::Up if report.redundancy.unverified.contains(&drive.id) => {
+                    "may lack shards after a crash, a rollback or an absence: it counts as lost until a sweep has verified it"
+                }
                 DriveState::Up if drive.is_refilling => {
                     "was replaced by an empty drive: it counts as lost until it is refilled"
                 }
-                DriveState::Up if drive.is_silent => "did not answer in time and counts as lost",
                 DriveState::Up if drive.missing_bytes > 0 => "is full and refuses some objects",
                 DriveState::Up if drive.is_nearly_full() => "is nearly full",
                 DriveState::Up if drive.trouble.is_none() => return None,
@@ -212,7 +203,7 @@ mod tests {
 
     use super::*;
     use crate::health::testing::{cluster, drives, set_state};
-    use crate::health::{DriveCondition, Health, MemberReport, ReplicaState};
+    use crate::health::{DriveCondition, Health, MemberReport, Readiness, ReplicaState, readiness};
 
     fn health_json(report: &Report, version: &str) -> (Status, Value) {
         let health = Health::new(report, version);
@@ -285,9 +276,9 @@ mod tests {
         for (states, status, left) in [
             ([Up, Up, Up, Up, Up], Status::Healthy, 2),
             ([Up, Up, Up, Up, Away], Status::Degraded, 1),
-            ([Up, Up, Up, Full, Suspect], Status::Degraded, 2),
+            ([Up, Up, Up, Full, Suspect], Status::Degraded, 1),
             ([Up, Up, Up, Away, Away], Status::Degraded, 0),
-            ([Full, Full, Full, Full, Full], Status::Unhealthy, 2),
+            ([Full, Full, Full, Full, Full], Status::Unhealthy, 0),
         ] {
             let assessment = assess(&report(&states, 2));
             assert_eq!(
@@ -418,7 +409,9 @@ mod tests {
         assert_eq!(healing.problems, told);
         let removed = "the metadata replica on drive 0000000000000006 is being removed, because its drive has left the cluster";
         assert_eq!(of(&[leader, up, up, up, up, up], 2).problems, [removed]);
-        let mut single = report(&[DriveState::Up; 2], 1);
+        let mirror = report(&[DriveState::Up; 2], 1);
+        assert_eq!(assess(&mirror).may_be_lost.drives, 0, "one drive takes no write with parity");
+        let mut single = report(&[DriveState::Up; 3], 1);
         assert_eq!(assess(&single).may_be_lost.drives, 1, "on a disk of its own");
         single.metadata.is_in_a_drive = true;
         assert_eq!(assess(&single).may_be_lost.drives, 0);

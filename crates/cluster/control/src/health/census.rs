@@ -23,8 +23,9 @@ use super::redundancy::{Exposure, RedundancyReport};
 #[derive(Default)]
 pub(super) struct ClusterView {
     pub(super) conditions: PassConditions,
-    /// The drives of the outage, and those that are late or banned.
+    /// The drives of the outage, and those that are late, banned or unverified.
     pub(super) lost: BTreeSet<DriveId>,
+    pub(super) unverified: BTreeSet<DriveId>,
     pub(super) forecast: Vec<ClassForecast>,
     pub(super) active_domains: [usize; 2],
     /// One for each process that answered; `None` from an older release. This and the next two leave out `gateways`.
@@ -105,6 +106,7 @@ impl CensusState {
         let mut report = RedundancyReport {
             domains: domains.clone(),
             lost: view.lost.clone(),
+            unverified: view.unverified.clone(),
             forecast: view.forecast.clone(),
             active_domains: view.active_domains,
             under_replicated: view.tasks,

@@ -5,11 +5,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use futures::future::join_all;
-use host::cluster::{Cluster, Places};
+use host::cluster::{Cluster, Places, is_unverified};
 use host::keyring::{KeyringFiles, KeyringHolders};
-use host::latest::Latest;
+use host::latest::{Known, Latest};
 use host::metadata::{Keeper, Whereabouts};
-use host::node::{Node, PeerDamage, damage_of_others};
+use host::node::{Connectivity, Node, PeerDamage, damage_of_others};
 use host::records::read_layout;
 use kv::{Kv, KvStatus};
 use net::{DriveState, DriveStatus};
@@ -23,11 +23,11 @@ use super::census::{CensusState, ClusterView, PassConditions};
 use super::census_worker;
 use super::checks::{HealthCheck, HealthChecks};
 use super::keyring::{KeyringReport, holding_drives};
+use super::machines::MachinesReport;
 use super::redundancy::RedundancyReport;
 use super::report::{
     DriveReport, HealthSource, MemberReport, MetadataReport, NodeReport, ReplicaState, Report,
 };
-use super::tolerance::MachinesReport;
 use crate::space::{DriveTotals, RawSpace, ShardUses, SpaceRecord};
 
 /// How long a report waits for drives and metadata.
@@ -57,8 +57,8 @@ pub struct ServerHealth {
     census: Mutex<CensusState>,
     /// Signals the end of a pass of the census.
     pub(super) counted: Notify,
-    /// Epoch of the layout in the records.
-    epoch: Latest<u64>,
+    /// Epoch of the layout in the records; `None` when the read failed.
+    epoch: Latest<Option<u64>>,
     space: Latest<SpaceRecord>,
     is_encryption_off: Latest<bool>,
     /// The way to other machines. Weak, because the node's listener holds this value.
@@ -135,14 +135,26 @@ impl ServerHealth {
         damage_of_others(&node, PATIENCE).await
     }
 
-    /// The epoch of the stored layout. Also refreshes the storage classes, which another machine may have changed.
-    async fn stored_epoch(&self) -> Option<u64> {
+    /// The epoch of the stored layout, from a linearizable read. Also refreshes the storage classes, which another machine
+    /// may have changed.
+    async fn stored_epoch(&self) -> Known<Option<u64>> {
         let (engine, kv) = (self.engine.clone(), self.kv.clone());
         let stored = async move {
             let (_, layout) = tokio::join!(engine.storage_classes(), read_layout(&*kv));
-            Some(layout.ok()??.0.epoch)
+            Some(layout.ok()?.map_or(0, |(layout, _)| layout.epoch))
         };
-        self.epoch.try_ask(PATIENCE, stored).await.value()
+        self.epoch.ask(PATIENCE, stored).await
+    }
+
+    /// Whether reads of the metadata work here, given the outcome of the report's own `read`.
+    fn reads_metadata(&self, read: Known<Option<u64>>) -> bool {
+        match (read, self.node.upgrade()) {
+            (Known::Now(epoch), _) => epoch.is_some(),
+            // On a slow line or during an election a read is late and still succeeds, as the node's own reads show.
+            (_, Some(node)) => node.reads_metadata(),
+            // A server that is alone sees all its replicas, so only a read that has failed adds to their status.
+            (late, None) => late != Known::Before(None),
+        }
     }
 
     pub(super) fn census(&self) -> MutexGuard<'_, CensusState> {
@@ -176,7 +188,10 @@ impl ServerHealth {
             drives.iter().filter(|seen| is(seen)).map(|(drive, ..)| drive.id).collect()
         };
         let away = those(|(_, status, _)| status.state == DriveState::Away);
-        let refilling = those(|(_, status, _)| status.refill.is_some());
+        // An unverified drive is no part of the outage: that would raise the suspicion that objects are unreadable.
+        let unverified = those(|(_, status, _)| status.refill.is_some_and(is_unverified));
+        let refilling = &those(|(_, status, _)| status.refill.is_some()) - &unverified;
+        let unwritable = those(|(_, status, _)| status.state != DriveState::Up);
         let doubtful = those(|(drive, _, is_now)| !is_now || drive.state == DriveRole::Out);
         let machines: BTreeSet<_> = layout.active().map(|drive| drive.node).collect();
         let zones: BTreeSet<_> = layout.active().map(|drive| &drive.zone).collect();
@@ -195,8 +210,9 @@ impl ServerHealth {
             answers.partition(is_machine);
         gateways.extend(silent_gateways.into_iter().map(|node| (node, None)));
         ClusterView {
-            lost: &(&away | &refilling) | &doubtful,
-            forecast: self.engine.forecast(&away),
+            lost: &(&away | &refilling) | &(&doubtful | &unverified),
+            unverified: &(&unverified - &away) - &doubtful,
+            forecast: self.engine.forecast(&unwritable),
             active_domains: if is_cluster { [machines.len(), zones.len()] } else { [1, 1] },
             conditions: PassConditions {
                 epoch: layout.epoch,
@@ -219,14 +235,17 @@ impl ServerHealth {
         }
     }
 
-    fn machines(&self, peers: &PeerDamage) -> Option<MachinesReport> {
-        let this = self.node.upgrade()?.id();
+    fn machines(&self, peers: &PeerDamage, metadata: &MetadataReport) -> Option<MachinesReport> {
+        let node = self.node.upgrade()?;
+        let this = node.id();
         let holds = |it: &KeyringHolders| it.is_off_the_drives || !it.drives.is_empty();
         let others = peers.keyring_holders.iter().filter(|(_, it)| it.as_ref().is_none_or(holds));
         let here = this.filter(|_| holds(&self.keyring.holders()));
         let with_keyring = others.map(|(id, _)| *id).chain(here).collect();
-        let active_drives = self.engine.layout().active().map(|drive| drive.id).collect();
-        Some(MachinesReport { this, with_keyring, active_drives })
+        let own = Connectivity { reads_metadata: metadata.available, ..node.connectivity() };
+        let mut answering = peers.connectivity.clone();
+        answering.extend(this.map(|this| (this, Some(own))));
+        Some(MachinesReport { this, with_keyring, answering })
     }
 
     /// Whether this process lacks the keyring while the cluster seals objects.
@@ -400,19 +419,22 @@ impl ServerHealth {
             self.is_sealing_blocked()
         );
         let nodes = self.nodes(&drives);
+        metadata.available &= self.reads_metadata(stored_epoch);
         without_lost_drives(&mut metadata, &nodes);
         metadata.speed = super::CommitSpeed::of(&metadata, &self.engine.layout());
         let figures = self.engine.metrics_snapshot();
         let scrub = self.engine.scrub_metrics();
         let mut redundancy = self.redundancy(&self.view(&drives, &damage)).await;
         redundancy.geometry = self.engine.standard_geometry().to_string();
-        redundancy.is_uncounted |= stored_epoch > Some(epoch);
+        redundancy.is_uncounted |= stored_epoch.value().flatten() > Some(epoch);
+        let inactive = drives.iter().filter(|(drive, ..)| drive.state != DriveRole::Active);
         let report = Report {
             keyring: self.keyring(&nodes, &damage, is_blocked),
+            machines: self.machines(&damage, &metadata),
             nodes,
+            inactive_drives: inactive.map(|(drive, ..)| drive.id).collect(),
             metadata,
             redundancy,
-            machines: self.machines(&damage),
             notes: self.shared_disks.clone(),
             workers: self.workers.states(),
             objects: Some(figures.objects),

@@ -7,9 +7,12 @@ mod census_worker;
 mod checks;
 mod commit_speed;
 mod gather;
+mod horizon;
 mod keyring;
 mod lifecycle;
 mod machine_files;
+mod machines;
+mod outlook;
 mod queues;
 mod redundancy;
 pub mod repair_waits;
@@ -19,19 +22,21 @@ mod scrub;
 pub mod tenant_work;
 #[cfg(test)]
 mod testing;
-mod tolerance;
 pub mod traffic;
 
-pub use assessment::{Assessment, Readiness, Status, assess, readiness};
+pub use assessment::{Assessment, Status, assess};
 pub use backups::BackupHealth;
 pub use census_worker::CensusWorker;
 pub use checks::{Findings, HealthCheck};
 pub use commit_speed::CommitSpeed;
 pub(crate) use gather::PATIENCE;
 pub use gather::ServerHealth;
+pub use horizon::HorizonCheck;
 pub use keyring::KeyringReport;
 pub use lifecycle::LifecycleCheck;
+pub use machines::MachinesReport;
 pub use net::DriveState;
+pub use outlook::{Readiness, readiness};
 pub use queues::QueueCheck;
 pub use redundancy::{Exposure, RedundancyReport};
 pub use reply::{
@@ -43,4 +48,3 @@ pub use report::{
     NodeReport, ReplicaState, Report, WorkerReports,
 };
 pub use scrub::ScrubCheck;
-pub use tolerance::MachinesReport;

@@ -23,6 +23,8 @@ pub struct RedundancyReport {
     pub domains: DriveDomains,
     /// The drives that are away, silent, banned or being refilled.
     pub lost: BTreeSet<DriveId>,
+    /// Those of them that serve, and only lack the proof that they have all their shards.
+    pub unverified: BTreeSet<DriveId>,
     /// Groups that cover all stored blobs.
     pub groups: Vec<ShardGroup>,
     /// The places of blobs that are written now.
@@ -72,7 +74,7 @@ impl RedundancyReport {
         self.groups.iter().chain(self.new_groups())
     }
 
-    fn refuses_writes(&self) -> bool {
+    pub(super) fn refuses_writes(&self) -> bool {
         self.forecast.iter().any(|class| class.groups.is_empty())
     }
 

@@ -34,7 +34,7 @@ pub struct HealthSummary {
     pub warnings: Vec<String>,
     /// One sentence for each notable fact that does not affect `status`.
     pub notes: Vec<String>,
-    /// How many more drives may fail before an object or the metadata becomes unreadable.
+    /// How many more drives may fail while all reads and writes still work.
     pub drives_may_be_lost_now: u32,
     /// How many more machines may fail while the others serve all reads and writes.
     #[serde(default)]
@@ -204,7 +204,7 @@ impl HealthSummary {
 
     pub(crate) fn new(report: &Report, version: &str) -> Self {
         let (assessment, metadata) = (assess(report), &report.metadata);
-        let of_metadata = report.metadata_tolerance();
+        let of_metadata = assessment.metadata_may_be_lost;
         let objects::CacheMetrics { bytes, limit_bytes, hits, misses } = report.cache;
         let limited = |count| (count < u32::MAX).then_some(count);
         Self {

@@ -1,6 +1,6 @@
 //! The facts about a cluster's health, without a judgement.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kv::{MemberState, MemberStatus};
 use net::DriveState;
@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use types::{DriveId, NodeId};
 
 use super::keyring::KeyringReport;
+use super::machines::MachinesReport;
 use super::redundancy::RedundancyReport;
-use super::tolerance::MachinesReport;
 use crate::jobs::JobInfo;
 use crate::space::RawSpace;
 
@@ -30,6 +30,8 @@ pub type WorkerReports = BTreeMap<&'static str, WorkerState>;
 pub struct Report {
     /// The nodes of the layout, in a stable order.
     pub nodes: Vec<NodeReport>,
+    /// The drives whose role is not to take new data.
+    pub inactive_drives: BTreeSet<DriveId>,
     /// The metadata store.
     pub metadata: MetadataReport,
     /// What the data can bear.
@@ -121,7 +123,7 @@ pub struct DriveReport {
     pub path: String,
     /// How it is.
     pub state: DriveState,
-    /// Whether it was lost and made again empty, and lacks shards that records name on it: it counts as lost.
+    /// Whether it may lack shards that records name on it, because it was replaced or is unverified: it counts as lost.
     pub is_refilling: bool,
     /// Whether it has not answered just now: the rest is what was last known of it.
     pub is_silent: bool,
@@ -178,7 +180,7 @@ pub enum DriveCondition {
     Full,
     /// It is absent.
     Away,
-    /// It was recreated empty: it reads and writes, but lacks shards.
+    /// It reads and writes, but may lack shards: it was recreated empty, or awaits a sweep after a crash or an absence.
     Refilling,
 }
 
@@ -200,7 +202,7 @@ pub struct MetadataReport {
     pub engine: String,
     /// Copies of every record.
     pub replicas: u32,
-    /// Whether it answers.
+    /// Whether this process can read from it.
     pub available: bool,
     /// Bytes on disk.
     pub disk_bytes: u64,
@@ -220,7 +222,7 @@ pub struct MetadataReport {
     pub shards: Vec<kv::ShardStatus>,
     /// Why a single store is not as it should be, without a full stop; `None` when all is well.
     pub trouble: Option<String>,
-    /// Set while an outside store serves reads but commits nothing.
+    /// See [`kv::KvStatus::refuses_writes`].
     pub refuses_writes: bool,
     /// Risks in the set-up of an outside store.
     pub warnings: Vec<String>,
@@ -262,6 +264,8 @@ pub struct MemberReport {
     pub is_voter: bool,
     /// Whether it answers.
     pub is_up: bool,
+    /// Whether its disk has too little room for new objects and items.
+    pub is_out_of_room: bool,
     /// The last log entry that it has applied, if that is known.
     pub applied: Option<u64>,
     /// Log entries that it lacks, if that is known.
@@ -287,6 +291,7 @@ impl From<&MemberStatus> for MemberReport {
             state,
             is_voter: state != ReplicaState::Learner,
             is_up: state != ReplicaState::Down,
+            is_out_of_room: status.is_out_of_room(),
             applied: status.applied,
             lag: status.lag,
             disk_bytes: status.disk_bytes,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use host::node::Connectivity;
 use placement::{Drive, DriveDomains, DriveRole, DriveTier, Layout};
 use types::{DriveId, NodeId};
 
@@ -48,6 +49,11 @@ pub(super) fn cluster(machines: u64, each: u64) -> Report {
         name: format!("node-{}", id.get()),
         drives: layout.drives.iter().filter(|it| it.node == id).map(drive).collect(),
     };
+    let connectivity = Connectivity {
+        reached: layout.nodes().into_iter().collect(),
+        reads_metadata: true,
+        ..Connectivity::default()
+    };
     Report {
         nodes: layout.nodes().into_iter().map(node).collect(),
         metadata: MetadataReport { available: true, is_outside: true, ..MetadataReport::default() },
@@ -59,7 +65,11 @@ pub(super) fn cluster(machines: u64, each: u64) -> Report {
         machines: Some(MachinesReport {
             this: None,
             with_keyring: layout.nodes().into_iter().collect(),
-            active_drives: drives(1..=machines * each),
+            answering: layout
+                .nodes()
+                .into_iter()
+                .map(|id| (id, Some(connectivity.clone())))
+                .collect(),
         }),
         ..Report::default()
     }

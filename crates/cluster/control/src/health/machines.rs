@@ -1,0 +1,69 @@
+//! The machines of a cluster, and the lines between them that are cut.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use host::node::Connectivity;
+use types::NodeId;
+
+use super::report::Report;
+
+/// The facts that only a cluster of machines has.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MachinesReport {
+    /// The machine that reports.
+    pub this: Option<NodeId>,
+    /// The machines that answer and have the keyring.
+    pub with_keyring: BTreeSet<NodeId>,
+    /// The machines that answer, this one included, and what each reaches; `None` for one of release 0.4.
+    pub answering: BTreeMap<NodeId, Option<Connectivity>>,
+}
+
+impl Report {
+    /// For each machine that answers, the running machines that it cannot call.
+    pub(super) fn cut_lines(&self) -> BTreeMap<NodeId, BTreeSet<NodeId>> {
+        let Some(MachinesReport { answering, .. }) = &self.machines else { return BTreeMap::new() };
+        let stores = self.nodes.iter().map(|node| node.id).filter(|id| answering.contains_key(id));
+        let stores: BTreeSet<NodeId> = stores.collect();
+        let cut_from = |from: &NodeId, own: &Option<Connectivity>| match own {
+            // Between machines with drives, a line counts only once it has carried a call.
+            Some(own) if stores.contains(from) => {
+                let unproven = stores.difference(&own.reached).filter(|to| *to != from);
+                unproven.chain(&own.missed).copied().collect()
+            }
+            // Gateways come and go too often for that.
+            Some(own) => own.missed.clone(),
+            // If unknown lines counted as cut, no machine could stop for an upgrade. So the opposite direction stands in.
+            None => {
+                let misses = |it: &Connectivity| it.missed.contains(from);
+                let callers = answering.iter().filter(|(_, it)| it.as_ref().is_some_and(misses));
+                callers.map(|(id, _)| *id).collect()
+            }
+        };
+        answering.iter().map(|(from, own)| (*from, cut_from(from, own))).collect()
+    }
+
+    /// The machines that answer, and cannot read the metadata.
+    pub(super) fn machines_without_metadata(&self) -> impl Iterator<Item = NodeId> {
+        let answering = self.machines.iter().flat_map(|machines| &machines.answering);
+        let failing = answering.filter(|(_, it)| it.as_ref().is_some_and(|it| !it.reads_metadata));
+        failing.map(|(id, _)| *id)
+    }
+
+    /// One sentence for each machine that lacks a line or the metadata.
+    pub(super) fn line_problems(&self) -> Vec<String> {
+        let mut problems = Vec::new();
+        for (from, cut) in self.cut_lines().into_iter().filter(|(_, cut)| !cut.is_empty()) {
+            let names: Vec<String> = cut.iter().map(|to| format!("machine {to}")).collect();
+            problems.push(format!(
+                "machine {from} cannot reach {}: check the network and the firewalls between them",
+                names.join(" or ")
+            ));
+        }
+        // Otherwise an outage of the whole store would be repeated for each machine.
+        if self.metadata.available {
+            let failing = self.machines_without_metadata();
+            problems.extend(failing.map(|id| format!("machine {id} cannot read the metadata")));
+        }
+        problems
+    }
+}
