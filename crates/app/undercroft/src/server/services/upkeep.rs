@@ -1,7 +1,7 @@
 //! Repair, scrub, collection and lifecycle of objects, and the removal of ephemeral gateways and ended sessions.
 
 use control::health::repair_waits::RepairCheck;
-use control::health::{LifecycleCheck, ScrubCheck};
+use control::health::{HorizonCheck, LifecycleCheck, ScrubCheck};
 use host::metadata::EndedSessions;
 use host::node::DepartedGateways;
 
@@ -11,6 +11,7 @@ pub(super) fn register(services: &mut Services<'_>) {
     let (engine, start) = (&services.control.engine, services.start);
     services.workers.extend(engine.workers());
     services.add_check(RepairCheck::new(engine.clone(), start.node));
+    services.add_check(HorizonCheck(engine.clone()));
     services.add_check(ScrubCheck(engine.clone()));
     services.add_check(LifecycleCheck::new(engine.clone(), start.runtime.clock.clone()));
     let sessions = EndedSessions::new(services.control.kv.clone(), services.control.writer.clone());
