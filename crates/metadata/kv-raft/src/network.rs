@@ -217,6 +217,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         self.check()?;
         let meta = snapshot.meta.clone();
+        tracing::debug!(replica = %self.to, "a metadata replica gets a snapshot");
         // Until it is in use there: what it lacks then is behind the snapshot.
         let _hold = snapshot.snapshot.hold();
         let chunks = snapshots::send(snapshot.snapshot);

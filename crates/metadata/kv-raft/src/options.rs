@@ -164,6 +164,11 @@ impl RaftOptions {
             is_mounted: |_| true,
         }
     }
+
+    /// With limits that a few dozen commits reach, so that tests see snapshots, flushes and merges.
+    pub fn with_small_limits(self) -> Self {
+        Self { snapshot_entries: 60, memtable_bytes: 64 << 10, table_bytes: 128 << 10, ..self }
+    }
 }
 
 /// What a place holds.

@@ -30,6 +30,7 @@ mod server;
 mod tenant;
 mod upkeep;
 
+pub use self::registers::Registers;
 pub use accounts::{Account, OTHER, ROOT};
 pub use binary::server_binary;
 pub use check::{Checked, check};
@@ -46,7 +47,6 @@ pub use machine::{Machine, Place};
 pub use meta::{MetaOutput, meta, undercroft};
 pub use models::run_model;
 pub use network::Network;
-pub use registers::Registers;
 pub use scratch::Scratch;
 pub use server::{Launch, Refused, Server};
 pub use tenant::Tenant;

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use registers::{Content, Event, What};
 use serde_json::Value;
-use sim::{Content, Event, What};
 
 use crate::clients::{Client, Running};
 use crate::scratch::Scratch;
@@ -88,7 +88,7 @@ impl Registers {
         let answered: usize = keys.values().map(certain).sum();
         for (key, events) in &mut keys {
             drop_unseen(events);
-            if let Err(wrong) = sim::check_register(key, events) {
+            if let Err(wrong) = registers::check(key, events) {
                 panic!("{wrong}");
             }
         }

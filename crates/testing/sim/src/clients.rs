@@ -13,7 +13,7 @@ use crate::checks::whole;
 use crate::cluster::{Cluster, WRITE_MAX};
 use crate::content::Content;
 use crate::gateway::Gateway;
-use crate::history::What;
+use registers::What;
 
 /// Keys to which clients put.
 pub(crate) const PUT: [&str; 4] = ["a", "b", "c", "d"];
@@ -391,7 +391,7 @@ impl Way {
             class: None,
             digests: DeclaredDigests::default(),
             conditions: WriteConditions { if_match: None, if_none_match },
-            body: content.stream(),
+            body: crate::content::stream(content),
         };
         match self.engine.put_object(self.object(key).await?, request).await {
             Ok(_) => Ok(true),
@@ -440,7 +440,7 @@ impl Way {
                 number: PartNumber::new(number).expect("a number"),
                 len: content.0,
                 digests: DeclaredDigests::default(),
-                body: content.stream(),
+                body: crate::content::stream(content),
             };
             match self.engine.put_part(self.object(key).await?, request).await {
                 Ok(put) => etags.push(put.etag),

@@ -3,38 +3,7 @@
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
-
-use crate::content::Content;
-
-/// What was done to a key, or seen of it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum What {
-    /// This was put.
-    Put(Content),
-    /// This was put, and nothing was there.
-    PutNew(Content),
-    /// One of these was put.
-    PutOneOf(Vec<Content>),
-    /// It was deleted; whether something was there, if that was told.
-    Delete(Option<bool>),
-    /// This was there, or nothing.
-    Saw(Option<Content>),
-    /// Something was there.
-    SawAny,
-}
-
-/// One operation on one key.
-#[derive(Clone, Debug)]
-pub struct Event {
-    /// What was asked, and answered.
-    pub what: What,
-    /// When it began, on any clock that all events share.
-    pub began: u64,
-    /// For ever (`u64::MAX`), when nobody knows whether it was done or ever will be.
-    pub ended: u64,
-    /// Whether it was certainly done.
-    pub is_certain: bool,
-}
+use registers::{Content, Event, What};
 
 /// All events of a cluster.
 #[derive(Default)]

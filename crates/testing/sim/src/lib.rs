@@ -26,10 +26,6 @@ mod truth;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-pub use checks::linear::check as check_register;
-pub use content::Content;
-pub use history::{Event, What};
-
 use env::Env;
 
 /// How a cluster is played.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use runtime::{Progress, Worker};
 
-use crate::checks::{clean, kept, linear, records, redundant, spare};
+use crate::checks::{clean, kept, records, redundant, spare};
 use crate::clients::Client;
 use crate::cluster::Cluster;
 use crate::env::Env;
@@ -117,7 +117,7 @@ async fn come_right(cluster: &Arc<Cluster>, client: &Client, snapshots: Option<S
     look(cluster).await;
     note(cluster, "readable", client.read_all(first).await);
     for (key, events) in cluster.history.keys() {
-        note(cluster, "linear", linear::check(key, &events));
+        note(cluster, "linear", registers::check(key, &events));
     }
     if env.failure().is_none() {
         note(cluster, "spare", spare::check(cluster).await);

@@ -11,7 +11,7 @@ use types::BucketName;
 use crate::clients::{BUCKET, COPIED, Client, No, PUT, Way, denied, no};
 use crate::content::Content;
 use crate::gateway::Gateway;
-use crate::history::What;
+use registers::What;
 
 const WORK_MAX: Duration = Duration::from_secs(600);
 

@@ -317,6 +317,9 @@ pub(crate) struct ServerArgs {
     /// Shrink the windows, pages and pauses of events and replication, to test them.
     #[arg(long, hide = true)]
     pub(crate) small_feeds: bool,
+    /// Shrink the segments of drives, and the logs and tables of metadata replicas, to test their limits.
+    #[arg(long, hide = true)]
+    pub(crate) small_limits: bool,
     /// Act as a release with this format, to test upgrades.
     #[arg(long, value_name = "N", hide = true, default_value_t = membership::version::SPEAKS)]
     pub(crate) speaks: u32,

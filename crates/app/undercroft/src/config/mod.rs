@@ -300,6 +300,7 @@ impl ServerConfig {
                 url,
                 replace_after: Some(server.repair_after),
                 memory: memory.metadata(),
+                has_small_limits: server.small_limits,
             },
             reach: None,
             join: Vec::new(),

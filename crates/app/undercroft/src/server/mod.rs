@@ -36,6 +36,7 @@ use membership::nodes::Role;
 use otlp::Exporter;
 use runtime::disk::{Disk, RealDisk};
 use runtime::{ProvenClock, Runtime};
+use shards::StoreOptions;
 use systemd::ServiceNotifier;
 use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
@@ -106,7 +107,7 @@ async fn run_machine(
         runtime: runtime.clone(),
         disk: disk.clone(),
         node: node.clone(),
-        stores: process::fit_stores(config.keep_free.options(), &config.mode),
+        stores: store_options(&config),
         speaks: config.named.speaks,
     };
     service.status("Starting: opening the drives and the metadata");
@@ -143,6 +144,14 @@ async fn run_machine(
         front.close(CLOSE_DEADLINE).await.context("closing the metadata store")?;
     }
     served.and(closed)
+}
+
+fn store_options(config: &ServerConfig) -> StoreOptions {
+    let usual = process::fit_stores(config.keep_free.options(), &config.mode);
+    match config.wishes.has_small_limits {
+        true => StoreOptions { segment_bytes: 256 << 10, open_files: 8, ..usual },
+        false => usual,
+    }
 }
 
 fn report_open(cluster: &Cluster) {

@@ -200,6 +200,7 @@ impl Opener<'_> {
         let peers = self.node.as_ref().map(|node| node.peers());
         let usual =
             self.wishes.memory.replicas(replicas_here, RaftOptions::new(cluster, places, wanted));
+        let usual = if self.wishes.has_small_limits { usual.with_small_limits() } else { usual };
         let replace_after = self.wishes.replace_after.unwrap_or(usual.replace_after);
         let is_mounted = |place: &kv_raft::Place| {
             let identity = place.dir.ancestors().nth(2).map(|drive| drive.join("drive.json"));

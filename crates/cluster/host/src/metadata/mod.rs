@@ -56,6 +56,8 @@ pub struct Wishes {
     pub replace_after: Option<Duration>,
     /// The share of the memory budget that the local stores divide.
     pub memory: MetadataMemory,
+    /// Whether replicas take snapshots and merge their tables after a few commits, for tests.
+    pub has_small_limits: bool,
 }
 
 /// An open store.

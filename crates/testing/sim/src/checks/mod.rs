@@ -2,7 +2,6 @@
 
 pub(crate) mod clean;
 pub(crate) mod kept;
-pub(crate) mod linear;
 pub(crate) mod records;
 pub(crate) mod redundant;
 pub(crate) mod spare;

@@ -28,7 +28,7 @@ const BANNED: &[(Scope, &str, &str)] = &[
     (Scope::Everywhere, concat!("/ho", "me/"), "a path of one machine"),
 ];
 
-const TALKERS: [&str; 9] = [
+const TALKERS: [&str; 10] = [
     "crates/app/undercroft/",
     "crates/app/commands/",
     "crates/clients/mirror/",
@@ -38,6 +38,7 @@ const TALKERS: [&str; 9] = [
     "crates/testing/measure/",
     "crates/testing/conformance/",
     "crates/testing/sim/",
+    "crates/testing/sim-cluster/",
 ];
 
 /// Looks for each piece in each file it is banned from.

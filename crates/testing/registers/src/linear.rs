@@ -3,8 +3,7 @@
 
 use std::collections::HashSet;
 
-use crate::content::Content;
-use crate::history::{Event, What};
+use crate::{Content, Event, What};
 
 /// Events of one key that can be checked.
 const EVENTS_MAX: usize = 128;
@@ -66,7 +65,8 @@ impl Search<'_> {
             .collect();
         // Whoever only looks, and sees what is there, may as well do so now.
         let looks = |(at, after): &&(usize, Vec<Value>)| {
-            matches!(self.events[*at].what, What::Saw(_) | What::SawAny) && !after.is_empty()
+            matches!(self.events[*at].what, What::Saw(_) | What::SawAny | What::SawOther(_))
+                && !after.is_empty()
         };
         if let Some((at, _)) = next.iter().find(looks) {
             return self.goes_on(done | 1 << at, value);
@@ -85,7 +85,9 @@ fn after(value: Value, what: &What) -> Vec<Value> {
         What::Delete(told) if told.is_none_or(|told| told == value.is_some()) => vec![None],
         What::Saw(seen) if *seen == value => vec![value],
         What::SawAny if value.is_some() => vec![value],
-        What::PutNew(_) | What::Delete(_) | What::Saw(_) | What::SawAny => Vec::new(),
+        What::Replace(old, new) if value == Some(*old) => vec![Some(*new)],
+        What::SawOther(absent) if value != Some(*absent) => vec![value],
+        _ => Vec::new(),
     }
 }
 
@@ -115,5 +117,10 @@ mod tests {
         assert!(!holds(&[put(one, 1, 2), gone.clone(), saw(Some(one), 5, 6)]));
         assert!(holds(&[put(one, 1, 2), gone, saw(None, 5, 6)]));
         assert!(!holds(&[event(What::Delete(Some(true)), 1, 2)]));
+        let replace = |new| event(What::Replace(one, new), 3, 4);
+        let refused = event(What::SawOther(one), 3, 4);
+        assert!(holds(&[put(one, 1, 2), replace(two), refused.clone()]));
+        assert!(!holds(&[put(one, 1, 2), replace(two), replace(Content(3))]));
+        assert!(!holds(&[put(one, 1, 2), refused]));
     }
 }

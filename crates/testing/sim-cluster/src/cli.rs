@@ -1,0 +1,95 @@
+//! The flags.
+
+use std::ops::Range;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::{Args, Parser};
+
+use crate::{play, search};
+
+/// Plays simulated clusters, and prints the seeds that break a promise.
+#[derive(Parser)]
+struct Flags {
+    /// Play one seed, and print its timeline.
+    #[arg(long, conflicts_with = "seeds", required_unless_present = "seeds")]
+    seed: Option<u64>,
+    /// Play these seeds, each in a process of its own.
+    #[arg(long, value_name = "FIRST..END", value_parser = range)]
+    seeds: Option<Range<u64>>,
+    /// Seeds to play at once.
+    #[arg(long, default_value_t = 1)]
+    jobs: usize,
+    /// End the search after this many failing seeds.
+    #[arg(long, value_name = "N", default_value_t = usize::MAX, hide_default_value = true)]
+    stop_after: usize,
+    /// With --seed, also print the servers' logs and the failed requests. That does not change the run.
+    #[arg(long)]
+    log: bool,
+    /// With --seed, print only the outcome, as JSON.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    programs: Programs,
+}
+
+/// The programs that the machines run.
+#[derive(Args, Clone)]
+pub(crate) struct Programs {
+    /// The program under test.
+    #[arg(long, value_name = "FILE", default_value = "target/quick/undercroft")]
+    pub(crate) program: PathBuf,
+    /// The previous release, for the seeds that upgrade. [default: the program, acting as that release]
+    #[arg(long, value_name = "FILE")]
+    pub(crate) former: Option<PathBuf>,
+}
+
+impl Programs {
+    /// The flags that select them.
+    pub(crate) fn flags(&self) -> Vec<String> {
+        let program = format!("--program={}", self.program.display());
+        let former = self.former.iter().map(|path| format!("--former={}", path.display()));
+        former.chain([program]).collect()
+    }
+}
+
+fn range(text: &str) -> Result<Range<u64>, String> {
+    let parse = |number: &str| number.parse::<u64>().map_err(|error| error.to_string());
+    let (first, end) = text.split_once("..").ok_or("write FIRST..END")?;
+    Ok(parse(first)?..parse(end)?)
+}
+
+/// Runs the command line of this process.
+pub fn main() -> ExitCode {
+    let flags = Flags::parse();
+    let programs = flags.programs;
+    if let Some(path) = programs.former.iter().chain([&programs.program]).find(|it| !it.is_file()) {
+        eprintln!("{} does not exist: build it with `make run`, or name another", path.display());
+        return ExitCode::FAILURE;
+    }
+    let has_passed = match flags.seed {
+        None => {
+            search::run(flags.seeds.unwrap_or_default(), flags.jobs, flags.stop_after, &programs)
+        }
+        Some(seed) => {
+            let detail = match (flags.json, flags.log) {
+                (true, _) => play::Detail::Nothing,
+                (false, false) => play::Detail::Timeline,
+                (false, true) => play::Detail::Logs,
+            };
+            let outcome = match play::run(seed, programs, detail) {
+                Ok(outcome) => outcome,
+                Err(error) => {
+                    eprintln!("This machine cannot run the simulator: {error}");
+                    return ExitCode::FAILURE;
+                }
+            };
+            match flags.json {
+                true => println!("{}", serde_json::json!(outcome)),
+                false => println!("{outcome}"),
+            }
+            outcome.finding.is_none()
+        }
+    };
+    if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}

@@ -1,0 +1,288 @@
+//! Takes away what health or `ok-to-stop` permits, and checks that the rest serves.
+//!
+//! What was taken then returns, returns in an earlier state, or is lost and replaced as docs/operate/replace.md describes.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::{Operator, Removal};
+use crate::Checked;
+use crate::service::{self, Demand};
+use crate::site::{Drive, Outage, Server, Stop};
+use crate::weather::listed;
+
+/// Health must know of a fault that has lasted this long.
+const NOTICE_TIME: Duration = Duration::from_secs(5);
+const ABSENCE_MAX: Duration = Duration::from_secs(8);
+
+enum Loss {
+    Drives(Vec<Rc<Drive>>),
+    Machines(Vec<(Rc<Server>, Outage)>),
+    /// After `ok-to-stop`.
+    Stop(Rc<Server>, Outage),
+}
+
+impl Operator<'_> {
+    pub(super) fn take_snapshots(&self) {
+        let world = &self.site.world;
+        for server in self.site.servers() {
+            server.root_snapshot.replace(Some(world.snapshot(server.root)));
+            for drive in server.drives() {
+                drive.snapshot.replace(Some(world.snapshot(drive.disk())));
+            }
+        }
+    }
+
+    /// Asks whether something may be lost, and takes it. Returns `None` if the answer is no.
+    async fn take(&self, ask: impl AsyncFnOnce() -> Option<Loss>) -> Checked<Option<Loss>> {
+        let _frozen = self.weather.freeze(NOTICE_TIME).await;
+        if !self.weather.is_clear_cut() || self.rotten.borrow().is_some() {
+            return Ok(None);
+        }
+        let loss = ask().await;
+        let demand = match loss {
+            None => Demand::Ready,
+            Some(_) if self.weather.is_calm() => Demand::All,
+            Some(_) => Demand::Any,
+        };
+        if loss.is_some() {
+            self.site.timeline.count(match demand {
+                Demand::All => "a loss is permitted",
+                _ => "a loss is permitted during a fault",
+            });
+        }
+        service::check(self.site, self.clients, demand).await?;
+        Ok(loss)
+    }
+
+    async fn stop_if_permitted(&self, server: &Rc<Server>) -> Option<Loss> {
+        if !self.run(server, "node ok-to-stop").await.is_success {
+            return None;
+        }
+        let outage = server.stop(self.site, Stop::Terminate);
+        server.stopped(self.site).await;
+        Some(Loss::Stop(server.clone(), outage))
+    }
+
+    async fn take_what_health_permits(&self) -> Option<Loss> {
+        let site = self.site;
+        let asked = site.running_server();
+        let health = asked.ask(site, "/health").await;
+        let kinds = if site.plan.zones > 0 {
+            &["drives", "machines", "zones"][..]
+        } else {
+            &["drives", "machines"]
+        };
+        let kind = site.dice.one_of(kinds);
+        let count =
+            health[format!("{kind}_may_be_lost_now")].as_u64().filter(|count| *count > 0)?;
+        let permit = format!("{asked} says that {count} {kind} may be lost");
+        if kind == "drives" {
+            let drives = self.some_of(site.drives(), count);
+            site.timeline.step(format_args!("{permit}: unplugging {}", listed(&drives)));
+            drives.iter().for_each(|drive| drive.unplug(site));
+            return Some(Loss::Drives(drives));
+        }
+        let mut servers = site.servers();
+        if kind == "zones" {
+            let zones = self.some_of((0..site.plan.zones).collect(), count);
+            servers.retain(|server| server.zone.is_some_and(|zone| zones.contains(&zone)));
+        } else {
+            servers = self.some_of(servers, count);
+        }
+        site.timeline.step(format_args!("{permit}: switching off {}", listed(&servers)));
+        let stop = |server: Rc<Server>| (server.clone(), server.stop(site, Stop::PowerCut));
+        Some(Loss::Machines(servers.into_iter().map(stop).collect()))
+    }
+
+    fn some_of<T>(&self, mut items: Vec<T>, count: u64) -> Vec<T> {
+        while items.len() as u64 > count {
+            items.remove(self.site.dice.index(items.len()));
+        }
+        items
+    }
+
+    pub(super) async fn try_loss(&self) -> Checked {
+        let site = self.site;
+        let loss = match site.dice.happens(0.3) {
+            true => {
+                self.take(async || self.stop_if_permitted(&site.running_server()).await).await?
+            }
+            false => self.take(async || self.take_what_health_permits().await).await?,
+        };
+        site.sleep_up_to(ABSENCE_MAX).await;
+        match loss {
+            None => {}
+            Some(Loss::Stop(server, outage)) => {
+                site.timeline.step(format_args!("{server} starts"));
+                server.end_outage(site, outage);
+            }
+            Some(Loss::Drives(drives)) => {
+                for drive in drives {
+                    self.settle_drive(drive).await?;
+                }
+            }
+            Some(Loss::Machines(servers)) => {
+                for (server, outage) in servers {
+                    self.settle_machine(server, outage).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Decides the fate of an unplugged drive.
+    async fn settle_drive(&self, drive: Rc<Drive>) -> Checked {
+        let site = self.site;
+        let server = site.owner(&drive);
+        let snapshot = drive.snapshot.borrow().clone();
+        let fate = match (site.dice.index(8), snapshot) {
+            (0 | 1, _) => return self.replace_drive(&drive).await,
+            (2, _) if server.drives().len() > 1 && site.drives().len() > self.drives_min() => {
+                let id = self.look_up(&drive, "id").await?;
+                self.remove(Removal::Drive(&id), true).await?;
+                server.discard_drive(site, &drive);
+                return Ok(());
+            }
+            (3 | 4, Some(snapshot)) => {
+                site.world.restore_disk(drive.disk(), snapshot);
+                "a drive returns in an earlier state"
+            }
+            (5, _) => {
+                self.rot(&drive);
+                "a drive returns with flipped bits"
+            }
+            _ => "a drive returns",
+        };
+        site.timeline.step(format_args!("{fate}: {drive}"));
+        site.timeline.count(fate);
+        drive.plug_in(site);
+        Ok(())
+    }
+
+    fn rot(&self, drive: &Rc<Drive>) {
+        let site = self.site;
+        for _ in 0..site.dice.within(1..=4) {
+            let files = site.world.files(drive.disk()).into_iter();
+            let Some(file) = site.dice.pick(files.filter(|it| it.allocated_bytes > 0)) else {
+                break;
+            };
+            let offset = site.world.rot(drive.disk(), &file.path).unwrap_or_default();
+            site.timeline.step(format_args!("a bit flips at {offset} of {drive}{}", file.path));
+        }
+        self.rotten.replace(Some(drive.clone()));
+    }
+
+    /// Puts an empty disk in place of an unplugged one.
+    async fn replace_drive(&self, drive: &Rc<Drive>) -> Checked {
+        let site = self.site;
+        let server = site.owner(drive);
+        let id = self.look_up(drive, "id").await?;
+        site.timeline.step(format_args!("{drive} gets an empty disk"));
+        site.timeline.count("a drive is replaced");
+        drive.exchange(site);
+        drive.is_accepted_empty.set(true);
+        drive.plug_in(site);
+        self.until(&format!("for the replacement of {drive}"), async || {
+            if site.world.read_file(server.machine, &format!("{drive}/drive.json")).is_some() {
+                drive.is_accepted_empty.set(false);
+                return Ok(());
+            }
+            Err(self.run(&server, &format!("drive replace {id}")).await.errors)
+        })
+        .await
+    }
+
+    /// Decides the fate of a machine that is off.
+    async fn settle_machine(&self, server: Rc<Server>, outage: Outage) -> Checked {
+        let site = self.site;
+        let drives = server.drives();
+        let disks =
+            drives.iter().map(|drive| Some((drive.disk(), drive.snapshot.borrow().clone()?)));
+        let root = server.root_snapshot.borrow().clone().map(|image| (server.root, image));
+        let snapshots: Option<Vec<_>> = disks.chain([root]).collect();
+        let fate = match (site.dice.index(4), snapshots) {
+            (0, _) if !server.is_gateway => {
+                site.timeline.step(format_args!("{server} is destroyed"));
+                site.timeline.count("a machine is replaced");
+                server.scrap(site);
+                let id = self.look_up(&drives[0], "node").await?;
+                self.join(drives.len()).await?;
+                return self.remove(Removal::Machine(&id, None), true).await;
+            }
+            (1 | 2, Some(snapshots)) => {
+                snapshots
+                    .into_iter()
+                    .for_each(|(disk, image)| site.world.restore_disk(disk, image));
+                "a machine returns in an earlier state"
+            }
+            _ => "a machine returns",
+        };
+        site.timeline.step(format_args!("{fate}: {server}"));
+        site.timeline.count(fate);
+        server.end_outage(site, outage);
+        Ok(())
+    }
+
+    /// Upgrades one machine, rolls one back, or finalizes.
+    pub(super) async fn upgrade(&self) -> Checked {
+        let site = self.site;
+        let rolls_back = site.dice.happens(0.15);
+        let mut servers = site.servers();
+        servers.retain(|server| server.runs_former_release() != rolls_back);
+        let Some(server) = site.dice.pick(servers) else {
+            if !rolls_back {
+                self.insist(None, "upgrade finalize").await?;
+                self.is_finalized.set(true);
+                site.timeline.count("an upgrade is finalized");
+            }
+            return Ok(());
+        };
+        // Clients of a cluster that tolerates no stop wait during the restart.
+        let outage = if site.plan.drives.iter().filter(|drives| **drives > 0).count() < 3 {
+            server.stop(site, Stop::Terminate)
+        } else {
+            match self.take(async || self.stop_if_permitted(&server).await).await? {
+                Some(Loss::Stop(_, outage)) => outage,
+                _ => return Ok(()),
+            }
+        };
+        server.stopped(site).await;
+        site.timeline.step(format_args!(
+            "{server} is {}",
+            if rolls_back { "rolled back" } else { "upgraded" }
+        ));
+        server.install(site, rolls_back);
+        server.end_outage(site, outage);
+        Ok(())
+    }
+
+    /// A drive that has failed a write takes none until its server restarts.
+    pub(crate) async fn restart_suspect_drives(&self) {
+        let site = self.site;
+        for server in site.servers() {
+            let list = server.ask(site, "/v1/drives").await;
+            let is_suspect = |drive: &Rc<Drive>| {
+                let mut entries = list.as_array().into_iter().flatten();
+                entries.any(|entry| entry["path"] == *drive.path && entry["state"] == "suspect")
+            };
+            if server.drives().iter().any(is_suspect) {
+                site.timeline.step(format_args!("{server} has a suspect drive, and restarts"));
+                let outage = server.stop(site, Stop::Terminate);
+                server.stopped(site).await;
+                server.end_outage(site, outage);
+            }
+        }
+    }
+
+    /// Replaces the drive with flipped bits, if there is one.
+    pub(crate) async fn replace_rotten_drive(&self) -> Checked {
+        let rotten = self
+            .rotten
+            .take()
+            .filter(|it| self.site.drives().iter().any(|other| Rc::ptr_eq(it, other)));
+        let Some(drive) = rotten else { return Ok(()) };
+        drive.unplug(self.site);
+        self.replace_drive(&drive).await
+    }
+}

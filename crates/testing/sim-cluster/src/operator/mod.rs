@@ -1,0 +1,167 @@
+//! An operator who knows only what the product says, follows the manual, and does at once whatever is permitted.
+
+mod growth;
+mod losses;
+mod restores;
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::clients::Clients;
+use crate::http::Request;
+use crate::site::{CommandOutput, Drive, Server, Site};
+use crate::weather::Weather;
+use crate::{Checked, Finding};
+
+/// Once the faults have ended, each step of the operator succeeds within this time.
+const STEP_TIME: Duration = Duration::from_secs(180);
+
+pub(crate) struct Operator<'a> {
+    site: &'a Rc<Site>,
+    weather: &'a Weather,
+    clients: &'a Clients,
+    backup: RefCell<Option<restores::Backup>>,
+    /// A drive with damage that the product cannot know of yet. No loss is safe then, whatever health says.
+    rotten: RefCell<Option<Rc<Drive>>>,
+    is_finalized: Cell<bool>,
+}
+
+impl<'a> Operator<'a> {
+    pub(crate) fn new(site: &'a Rc<Site>, weather: &'a Weather, clients: &'a Clients) -> Self {
+        let is_finalized = Cell::new(!site.plan.starts_on_former_release);
+        Self {
+            site,
+            weather,
+            clients,
+            backup: RefCell::default(),
+            rotten: RefCell::default(),
+            is_finalized,
+        }
+    }
+
+    pub(crate) fn has_finalized(&self) -> bool {
+        self.is_finalized.get()
+    }
+
+    /// Does one job after the other, until the faults have ended.
+    pub(crate) async fn work(&self) -> Checked {
+        let dice = &self.site.dice;
+        self.take_snapshots();
+        while !self.weather.has_ended() {
+            match dice.index(16) {
+                0 => self.add_drive().await?,
+                1..=3 => self.retire_drives().await?,
+                4 => self.add_machine().await?,
+                5 => self.retire_machine().await?,
+                6 | 7 => self.back_up_or_restore().await?,
+                8 => self.take_snapshots(),
+                9..=11 if !self.is_finalized.get() => self.upgrade().await?,
+                _ => self.try_loss().await?,
+            }
+            self.site.sleep_up_to(Duration::from_secs(4)).await;
+        }
+        Ok(())
+    }
+
+    async fn run(&self, server: &Server, line: &str) -> CommandOutput {
+        let result = server.run(self.site, line).await;
+        let words = line.split(" --token").next().unwrap_or(line);
+        match result.is_success {
+            true => self.site.timeline.step(format_args!("{server}$ {words}")),
+            false => {
+                self.site.timeline.detail(format_args!("{server}$ {words}: {}", result.errors))
+            }
+        }
+        result
+    }
+
+    /// Repeats `attempt` until it succeeds, which it must soon after the faults have ended.
+    pub(crate) async fn until<T>(
+        &self,
+        goal: &str,
+        mut attempt: impl AsyncFnMut() -> Result<T, String>,
+    ) -> Checked<T> {
+        let world = &self.site.world;
+        let began = world.now();
+        let mut deadline = None;
+        loop {
+            let why = match attempt().await {
+                Ok(value) => return Ok(value),
+                Err(why) => why,
+            };
+            if self.weather.has_ended()
+                && world.now() > *deadline.get_or_insert(world.now() + STEP_TIME)
+            {
+                let evidence =
+                    format!("{STEP_TIME:?} after the faults, still waiting {goal}: {why}");
+                return Err(Finding::new("the cluster recovers", evidence));
+            }
+            if self.weather.has_ended() {
+                self.restart_suspect_drives().await;
+            }
+            let pause = (world.now() - began) / 5;
+            self.site.sleep(pause.clamp(Duration::from_millis(500), Duration::from_secs(5))).await;
+        }
+    }
+
+    /// Repeats a command on `server`, or on any running one, until it succeeds.
+    async fn insist(&self, server: Option<&Rc<Server>>, line: &str) -> Checked<String> {
+        self.until(&format!("for `{line}`"), async || {
+            let server = server.cloned().unwrap_or_else(|| self.site.running_server());
+            let result = self.run(&server, line).await;
+            if result.is_success { Ok(result.output) } else { Err(result.errors + &result.output) }
+        })
+        .await
+    }
+
+    /// The entry of `drive list` on `server`, or `None` if the list lacks the drive.
+    async fn entry(&self, server: &Server, drive: &Drive) -> Result<Option<Value>, String> {
+        let list = server.ask(self.site, "/v1/drives").await;
+        let entries = list.as_array().ok_or(format!("{server} lists no drives"))?;
+        Ok(entries.iter().find(|entry| entry["path"] == *drive.path).cloned())
+    }
+
+    /// The `field` of a drive's entry in `drive list`.
+    async fn look_up(&self, drive: &Drive, field: &str) -> Checked<String> {
+        self.until(&format!("for {drive} in `drive list`"), async || {
+            let entry = self.entry(&self.site.running_server(), drive).await?;
+            Ok(entry.ok_or("it is not listed")?[field].as_str().unwrap_or_default().to_owned())
+        })
+        .await
+    }
+
+    /// Repeats the removal of a drive or a machine, through the admin API, which costs less real time than a command.
+    async fn remove(&self, removal: Removal<'_>, is_forced: bool) -> Checked {
+        let (path, leaving) = match removal {
+            Removal::Drive(id) => (format!("/v1/drives/{id}/remove"), None),
+            Removal::Machine(id, server) => (format!("/v1/nodes/{id}/remove"), server),
+        };
+        let request = Request::new("POST", &path).body(json!({"forced": is_forced}).to_string());
+        self.until(&format!("for POST {path}"), async || {
+            let mut others = self.site.servers();
+            others.retain(|it| {
+                it.is_running() && leaving.is_none_or(|leaving| !Rc::ptr_eq(it, leaving))
+            });
+            let server = self.site.dice.pick(others).ok_or("no machine runs")?;
+            let response = server.admin(self.site, request.clone()).await.ok_or("no answer")?;
+            // An earlier attempt may have succeeded without an answer.
+            if !matches!(response.status, 200 | 404) {
+                self.site.timeline.detail(format_args!("{server}: POST {path}: {response}"));
+                return Err(response.to_string());
+            }
+            self.site.timeline.step(format_args!("{server}: POST {path}, forced: {is_forced}"));
+            Ok(())
+        })
+        .await
+    }
+}
+
+/// By its id.
+enum Removal<'a> {
+    Drive(&'a str),
+    /// With its server, if that still runs.
+    Machine(&'a str, Option<&'a Rc<Server>>),
+}

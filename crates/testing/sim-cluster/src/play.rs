@@ -1,0 +1,251 @@
+//! One run: a cluster forms, suffers faults under load, and must then recover.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+use std::{fmt, io};
+
+use futures::channel::mpsc;
+use futures::future::{Either, join_all, select};
+use futures::{FutureExt as _, StreamExt as _};
+use serde::{Deserialize, Serialize};
+use sim_linux::{Dice, World};
+
+use crate::cli::Programs;
+use crate::clients::{ClientState, Clients, LARGE_BYTES, Served};
+use crate::http::{Request, Slowness};
+use crate::operator::Operator;
+use crate::site::Site;
+use crate::timeline::Timeline;
+use crate::weather::Weather;
+use crate::{Checked, Finding, plan};
+
+/// After the faults, the cluster is healthy within this time.
+const HEALING_TIME: Duration = Duration::from_secs(240);
+/// The time after which the operator gives up on a drive with flipped bits.
+const ROT_PATIENCE: Duration = Duration::from_secs(30);
+/// After the deletion of all objects, their space returns within this time.
+const COLLECTION_TIME: Duration = Duration::from_secs(120);
+
+/// What a run prints while it goes on.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Detail {
+    Nothing,
+    Timeline,
+    Logs,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Outcome {
+    seed: u64,
+    plan: String,
+    pub(crate) finding: Option<Finding>,
+    /// The last steps.
+    pub(crate) timeline: Vec<String>,
+    pub(crate) rare_paths: BTreeMap<String, u64>,
+    pub(crate) seconds: u64,
+    system_calls: u64,
+    /// Equal in two runs only if they were the same.
+    fingerprint: String,
+}
+
+pub(crate) fn run(seed: u64, programs: Programs, detail: Detail) -> io::Result<Outcome> {
+    let dice = Dice::new(seed);
+    World::run(dice.split(), plan::draw_scheduling(&dice), async move |world: World| {
+        let (sender, mut findings) = mpsc::unbounded();
+        let timeline = Timeline::new(world.clone(), detail);
+        let site = Site::new(world.clone(), dice, timeline, programs, sender);
+        let finding = match select(findings.next(), play(&site).boxed_local()).await {
+            Either::Left((finding, _)) => finding,
+            Either::Right((verdict, _)) => verdict.err(),
+        };
+        Outcome {
+            seed,
+            plan: site.plan.to_string(),
+            finding,
+            timeline: site.timeline.last_steps(),
+            rare_paths: site.timeline.counts(),
+            seconds: world.now().as_secs(),
+            system_calls: world.calls(),
+            fingerprint: format!("{:016x}", world.fingerprint()),
+        }
+    })
+}
+
+async fn play(site: &Rc<Site>) -> Checked {
+    let clients = Clients::new(site.clone());
+    let weather = Weather::new(site.clone());
+    let operator = Operator::new(site, &weather, &clients);
+    form(site, &clients).await?;
+
+    let winds = join_all((0..site.dice.one_of(&[1, 1, 2, 3])).map(|_| weather.blow(&clients)));
+    let storm = async {
+        site.sleep(site.plan.stormy_time).await;
+        site.timeline.step("no more faults begin");
+        weather.end();
+    };
+    let faults = async {
+        futures::join!(winds, storm);
+        weather.resume_workers().await;
+        Ok(())
+    };
+    let operations = async {
+        futures::try_join!(faults, operator.work())?;
+        clients.set_state(ClientState::Ended).await;
+        Ok(())
+    };
+    futures::try_join!(operations, clients.work())?;
+    clients.ledger.check()?;
+
+    heal(site, &operator).await?;
+    let audit = async || clients.audit(&site.any_server()).await;
+    within(site, "acknowledged data can be read", Duration::from_secs(20), audit).await?;
+    collect(site, &clients, &operator).await
+}
+
+/// Repeats `attempt` until it succeeds, which it must within `limit`.
+async fn within(
+    site: &Site,
+    check: &str,
+    limit: Duration,
+    mut attempt: impl AsyncFnMut() -> Checked<Served>,
+) -> Checked {
+    let began = site.world.now();
+    while let Err(why) = attempt().await? {
+        let waited = site.world.now() - began;
+        if waited > limit {
+            return Err(Finding::new(check, format!("after {limit:?}: {why}")));
+        }
+        site.sleep((waited / 8).max(Duration::from_millis(500))).await;
+    }
+    Ok(())
+}
+
+async fn form(site: &Rc<Site>, clients: &Clients) -> Checked {
+    const CHECK: &str = "a cluster forms";
+    const FORMING_TIME: Duration = Duration::from_secs(60);
+
+    site.timeline.step(&site.plan);
+    for drives in &site.plan.drives {
+        site.add_server(*drives, site.plan.starts_on_former_release).put_into_service(site);
+    }
+    let all_are_ready = async || {
+        for server in site.servers() {
+            if server
+                .admin(site, Request::new("GET", "/readyz"))
+                .await
+                .is_none_or(|it| it.status != 200)
+            {
+                return Ok(Err(format!("{server} is not ready")));
+            }
+        }
+        Ok(Ok(()))
+    };
+    within(site, CHECK, FORMING_TIME, all_are_ready).await?;
+    if let Some([data, parity]) = site.plan.geometry {
+        let line = format!("class set STANDARD {data}+{parity}");
+        let choose = async || {
+            let result = site.any_server().run(site, &line).await;
+            Ok(if result.is_success { Ok(()) } else { Err(result.errors) })
+        };
+        within(site, CHECK, FORMING_TIME, choose).await?;
+    }
+    let first = &site.servers()[0];
+    within(site, CHECK, FORMING_TIME, async || clients.prepare(first).await).await
+}
+
+async fn heal(site: &Site, operator: &Operator<'_>) -> Checked {
+    let began = site.world.now();
+    let all_are_healthy = async || {
+        for server in site.servers() {
+            let health = server.ask(site, "/health").await;
+            if health["status"] != "healthy" {
+                operator.restart_suspect_drives().await;
+                if site.world.now() > began + ROT_PATIENCE {
+                    operator.replace_rotten_drive().await?;
+                }
+                return Ok(Err(format!(
+                    "{server} is {}: {}",
+                    health["status"], health["problems"]
+                )));
+            }
+        }
+        Ok(Ok(()))
+    };
+    within(site, "the cluster becomes healthy", HEALING_TIME, all_are_healthy).await?;
+    site.timeline.step("all machines say healthy");
+    Ok(())
+}
+
+/// Deletes all objects, often during the download of one, and looks at the disks.
+async fn collect(site: &Site, clients: &Clients, operator: &Operator<'_>) -> Checked {
+    const CHECK: &str = "the space of deleted objects returns";
+    /// The heads of segments, and the records of deletions.
+    const REST_BYTES_PER_DRIVE: u64 = 512 << 10;
+
+    let shrinks_to = async |bytes: u64| {
+        let is_small = async || {
+            let drives = site.drives();
+            let files = drives.iter().flat_map(|drive| site.world.files(drive.disk()));
+            let shards = files.filter(|file| !file.path.starts_with("/meta"));
+            let used: u64 = shards.map(|file| file.allocated_bytes).sum();
+            let most = bytes + REST_BYTES_PER_DRIVE * drives.len() as u64;
+            Ok(if used <= most {
+                Ok(())
+            } else {
+                Err(format!("shards take {used} bytes, not {most}"))
+            })
+        };
+        within(site, CHECK, COLLECTION_TIME, is_small).await
+    };
+    let delete_all = async || {
+        let attempt = async || clients.empty_bucket(&site.any_server()).await;
+        within(site, CHECK, COLLECTION_TIME, attempt).await?;
+        site.timeline.step("all objects are deleted");
+        // Only a scrub finds the shards of writers that were killed, and it would come in two weeks.
+        for server in site.servers() {
+            server.admin(site, Request::new("POST", "/workers/scrub/run")).await;
+        }
+        Ok(())
+    };
+
+    operator.remove_holds().await?;
+    // The former release cannot pin single objects.
+    let Some(key) =
+        clients.large_object().filter(|_| operator.has_finalized() && site.dice.happens(0.5))
+    else {
+        delete_all().await?;
+        return shrinks_to(0).await;
+    };
+    let slowness = Slowness::new(2 * COLLECTION_TIME);
+    let download = async {
+        let served = clients.get(&site.any_server(), &key, slowness.clone()).await?;
+        served.map_err(|why| Finding::new("a download outlasts the deletion of its object", why))
+    };
+    let deletion = async {
+        site.sleep(Duration::from_secs(1)).await;
+        delete_all().await?;
+        // No geometry has more parity than data.
+        shrinks_to(2 * LARGE_BYTES).await?;
+        slowness.end();
+        Ok(())
+    };
+    site.timeline.step(format_args!("a slow download of {key} begins"));
+    futures::try_join!(download, deletion)?;
+    shrinks_to(0).await
+}
+
+impl fmt::Display for Outcome {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { seed, plan, seconds, system_calls, fingerprint, .. } = self;
+        match &self.finding {
+            Some(Finding { check, evidence }) => {
+                write!(out, "seed {seed} ({plan}) breaks \"{check}\" at {seconds} s: {evidence}")
+            }
+            None => write!(
+                out,
+                "seed {seed} passes: {seconds} simulated seconds, {system_calls} system calls, fingerprint {fingerprint}"
+            ),
+        }
+    }
+}

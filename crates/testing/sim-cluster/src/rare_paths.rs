@@ -1,0 +1,34 @@
+//! The paths of the product that only faults reach, and the lines of the log that prove each.
+
+pub(crate) struct RarePath {
+    pub(crate) name: &'static str,
+    /// A part of a line of the log.
+    pub(crate) sign: &'static str,
+}
+
+const fn path(name: &'static str, sign: &'static str) -> RarePath {
+    RarePath { name, sign }
+}
+
+#[rustfmt::skip]
+pub(crate) const RARE_PATHS: &[RarePath] = &[
+    path("a blob is encoded again", "a blob was encoded again"),
+    path("a blob is written again for fewer drives", "it is written again for those that are left"),
+    path("a commit has an unknown outcome", "the outcome of a commit is not known"),
+    path("a drive becomes suspect", "the drive is suspect"),
+    path("a drive is refilled", "a drive has all its shards again"),
+    path("a follower gets a snapshot", "gets a snapshot"),
+    path("a leader with a hanging disk hands over", "the disk of the leader hangs"),
+    path("a machine restarts after it was cut off", "cut off from the others: starting again"),
+    path("a replica moves off its drive", "a metadata replica has moved away from its drive"),
+    path("a replica stops after a disk error", "a metadata replica has stopped"),
+    path("a replica that is lost is set aside", "a lost metadata replica was set aside"),
+    path("a scrub finds a damaged shard", "a shard is damaged"),
+    path("a scrub finds a shard without a record", "no record names a shard"),
+    path("a segment has a torn end", "torn records left out"),
+    path("a sweep finds missing shards", "copies are missing; repairs are filed"),
+    path("a write is degraded", "a write was degraded"),
+    path("rebalancing moves shards", "copies were brought to where the layout wants them"),
+    path("the database's journal has a torn end", "what was never synced is cut off"),
+    path("the Raft log has a torn end", "the end of the raft log was torn"),
+];

@@ -1,0 +1,117 @@
+//! Plays many seeds. Each gets a process, because a process has one world, and because a wild guest can end it.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::os::unix::process::CommandExt as _;
+use std::process::Command;
+use std::sync::Mutex;
+
+use crate::cli::Programs;
+use crate::play::Outcome;
+use crate::rare_paths::RARE_PATHS;
+
+/// A seed that takes more processor time has a loop that never waits.
+const PROCESSOR_SECONDS_MAX: u64 = 900;
+
+#[derive(Default)]
+struct Tally {
+    seeds: Range<u64>,
+    played: usize,
+    failed: usize,
+    simulated_seconds: u64,
+    /// For each rare path, the number of seeds that have reached it.
+    reached: BTreeMap<String, usize>,
+}
+
+/// Returns whether all seeds have passed.
+pub(crate) fn run(
+    seeds: Range<u64>,
+    jobs: usize,
+    failures_max: usize,
+    programs: &Programs,
+) -> bool {
+    let tally = Mutex::new(Tally { seeds, ..Tally::default() });
+    let lock = || tally.lock().expect("no job panics");
+    let next = || {
+        let mut tally = lock();
+        if tally.failed < failures_max { tally.seeds.next() } else { None }
+    };
+    std::thread::scope(|scope| {
+        for _ in 0..jobs {
+            scope.spawn(|| {
+                while let Some(seed) = next() {
+                    let outcome = play_apart(seed, programs);
+                    lock().add(seed, outcome, programs);
+                }
+            });
+        }
+    });
+    let tally = lock();
+    tally.print();
+    tally.failed == 0
+}
+
+fn play_apart(seed: u64, programs: &Programs) -> Result<Outcome, String> {
+    let own = std::env::current_exe().map_err(|error| error.to_string())?;
+    let mut command = Command::new(own);
+    command.args(["--json", "--seed", &seed.to_string()]).args(programs.flags());
+    limit_processor_time(&mut command);
+    let output = command.output().map_err(|error| error.to_string())?;
+    serde_json::from_slice(&output.stdout).map_err(|_| {
+        format!(
+            "the simulator ended with {}: {}",
+            output.status,
+            String::from_utf8_lossy(&output.stderr)
+        )
+    })
+}
+
+#[allow(unsafe_code, reason = "the standard library has no other way to limit a child")]
+fn limit_processor_time(command: &mut Command) {
+    let limit = libc::rlimit { rlim_cur: PROCESSOR_SECONDS_MAX, rlim_max: PROCESSOR_SECONDS_MAX };
+    // SAFETY: `setrlimit` is a plain system call, which a forked child may make.
+    unsafe {
+        command.pre_exec(move || {
+            libc::setrlimit(libc::RLIMIT_CPU, &raw const limit);
+            Ok(())
+        });
+    }
+}
+
+impl Tally {
+    fn add(&mut self, seed: u64, outcome: Result<Outcome, String>, programs: &Programs) {
+        self.played += 1;
+        let failure = match outcome {
+            Err(why) => Some(format!("seed {seed} fails: {why}")),
+            Ok(outcome) => {
+                self.simulated_seconds += outcome.seconds;
+                for path in outcome.rare_paths.keys() {
+                    *self.reached.entry(path.clone()).or_default() += 1;
+                }
+                let timeline = outcome.timeline.join("\n");
+                outcome.finding.is_some().then(|| format!("{timeline}\n{outcome}"))
+            }
+        };
+        if let Some(failure) = failure {
+            self.failed += 1;
+            let flags = programs.flags().join(" ");
+            println!("{failure}\nTo repeat it: cargo sim --seed {seed} --log {flags}\n");
+        }
+        if self.played.is_multiple_of(20) {
+            eprintln!("{} seeds played, {} failed", self.played, self.failed);
+        }
+    }
+
+    fn print(&self) {
+        let mut reached = self.reached.clone();
+        for path in RARE_PATHS {
+            reached.entry(path.name.to_owned()).or_default();
+        }
+        println!("seeds  that reached");
+        for (name, seeds) in reached {
+            println!("{seeds:>5}  {name}");
+        }
+        let Self { played, failed, simulated_seconds, .. } = self;
+        println!("{played} seeds with {simulated_seconds} simulated seconds, {failed} failed");
+    }
+}

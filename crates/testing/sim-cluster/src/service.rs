@@ -1,0 +1,125 @@
+//! The promises about service: a ready machine serves, and a permitted loss stops no request.
+//!
+//! Both hold once the cluster has had [`RECOVERY_TIME`] to react, so the faults must not change meanwhile.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures::future::try_join_all;
+
+use crate::clients::{Clients, Served};
+use crate::http::{Request, Slowness};
+use crate::site::{Server, Site};
+use crate::weather::listed;
+use crate::{Checked, Finding};
+
+/// The time for an election, for the detection of dead peers, and for the requests that were under way.
+const RECOVERY_TIME: Duration = Duration::from_secs(40);
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// The machines that must serve all requests.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Demand {
+    /// Only those that say that they are ready.
+    Ready,
+    /// At least one.
+    Any,
+    /// All that run.
+    All,
+}
+
+/// What one machine has said and done.
+struct Probe {
+    server: Rc<Server>,
+    /// Whether it said so before and after the requests.
+    is_ready: bool,
+    takes_writes: bool,
+    metadata_read: Served,
+    object_reads: Served,
+    writes: Served,
+}
+
+impl Probe {
+    async fn of(
+        site: &Site,
+        clients: &Clients,
+        server: Rc<Server>,
+        keys: &[String],
+    ) -> Checked<Self> {
+        let readiness = async || {
+            let response = server
+                .admin(site, Request::new("GET", "/readyz"))
+                .await
+                .filter(|it| it.status == 200);
+            response.map(|it| it.json()["takes_writes"] == true)
+        };
+        let before = readiness().await;
+        let reads =
+            try_join_all(keys.iter().map(|key| clients.get(&server, key, Slowness::default())));
+        let (metadata_read, reads, item_write, object_write) = futures::try_join!(
+            clients.get_item(&server),
+            reads,
+            clients.put_item(&server),
+            clients.put_sharded(&server)
+        )?;
+        let after = readiness().await;
+        Ok(Self {
+            server,
+            is_ready: before.and(after).is_some(),
+            takes_writes: before == Some(true) && after == Some(true),
+            metadata_read,
+            object_reads: reads.into_iter().collect(),
+            writes: item_write.and(object_write),
+        })
+    }
+
+    fn all(&self) -> Served {
+        self.metadata_read.clone().and(self.object_reads.clone()).and(self.writes.clone())
+    }
+
+    /// An object that no machine can read is no reason to be unready.
+    fn as_promised(&self, are_objects_readable: bool) -> Served {
+        let promises = [
+            (self.is_ready, &self.metadata_read),
+            (self.is_ready && are_objects_readable, &self.object_reads),
+            (self.takes_writes, &self.writes),
+        ];
+        promises.into_iter().filter(|(is_given, _)| *is_given).try_for_each(|(_, it)| it.clone())
+    }
+}
+
+/// Sends requests to all running machines until they meet `demand`.
+pub(crate) async fn check(site: &Site, clients: &Clients, demand: Demand) -> Checked {
+    let deadline = site.world.now() + RECOVERY_TIME;
+    let keys = clients.sample_of_objects();
+    let keys = &keys[..];
+    loop {
+        let is_last = site.world.now() >= deadline;
+        let running = site.servers().into_iter().filter(|server| server.is_running());
+        let probes = try_join_all(running.map(|it| Probe::of(site, clients, it, keys))).await?;
+        match judge(&probes, demand) {
+            Err(_) if !is_last => {
+                site.sleep(PAUSE.max((site.world.now() + RECOVERY_TIME - deadline) / 2)).await
+            }
+            verdict => return verdict,
+        }
+    }
+}
+
+fn judge(probes: &[Probe], demand: Demand) -> Checked {
+    let failures: Vec<String> = probes.iter().filter_map(|probe| probe.all().err()).collect();
+    let is_met = match demand {
+        Demand::Ready => true,
+        Demand::Any => failures.len() < probes.len(),
+        Demand::All => failures.is_empty() && !probes.is_empty(),
+    };
+    if !is_met {
+        return Err(Finding::new("a permitted loss stops no request", listed(failures)));
+    }
+    let are_objects_readable = probes.iter().any(|probe| probe.object_reads.is_ok());
+    probes.iter().try_for_each(|probe| {
+        probe.as_promised(are_objects_readable).map_err(|why| {
+            Finding::new("a ready machine serves", format!("{} is ready, but {why}", probe.server))
+        })
+    })
+}

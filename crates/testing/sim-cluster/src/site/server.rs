@@ -1,0 +1,352 @@
+//! One machine: its settings, its server, and the commands that run on it.
+
+use std::cell::{Cell, RefCell};
+use std::fmt;
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::rc::Rc;
+use std::time::Duration;
+
+use serde_json::Value;
+use sim_linux::{DiskId, DiskImage, GuestCommand, MachineId, ProcessExit, ProcessId};
+
+use super::{Drive, Site};
+use crate::Finding;
+use crate::http::{ACCESS_KEY, Request, Response, SECRET_KEY};
+use crate::plan::FORMER_FORMAT;
+
+const ADMIN_TOKEN: &str = "a-token-that-opens-only-simulated-clusters";
+const JOIN_SECRET: &str = "a-secret-that-joins-only-simulated-clusters";
+const META: &str = "/var/lib/undercroft";
+const S3_PORT: u16 = 9000;
+const ADMIN_PORT: u16 = 9001;
+const NODE_PORT: u16 = 7400;
+/// The pause of the service manager before it starts a server that has ended by itself.
+const RESTART_PAUSE: Duration = Duration::from_secs(3);
+/// The operator interrupts a command after this time.
+const COMMAND_PATIENCE: Duration = Duration::from_secs(60);
+
+pub(crate) struct Server {
+    index: usize,
+    pub(crate) machine: MachineId,
+    pub(crate) root: DiskId,
+    /// An earlier state of the root disk, of the same moment as those of the drives.
+    pub(crate) root_snapshot: RefCell<Option<DiskImage>>,
+    pub(crate) zone: Option<usize>,
+    pub(crate) is_gateway: bool,
+    runs_former_release: Cell<bool>,
+    is_in_service: Cell<bool>,
+    drives: RefCell<Vec<Rc<Drive>>>,
+    slots: Cell<usize>,
+    process: Cell<Option<ProcessId>>,
+    /// The server runs while this is empty.
+    outages: RefCell<Vec<Stop>>,
+}
+
+/// A way to stop a server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stop {
+    Terminate,
+    Kill,
+    PowerCut,
+}
+
+/// Keeps a server stopped until it is passed to [`Server::end_outage`].
+#[must_use]
+pub(crate) struct Outage(Stop);
+
+pub(crate) struct CommandOutput {
+    pub(crate) is_success: bool,
+    pub(crate) output: String,
+    pub(crate) errors: String,
+}
+
+fn address(index: usize) -> Ipv4Addr {
+    Ipv4Addr::new(10, 0, 0, index as u8 + 1)
+}
+
+impl Site {
+    /// A machine with `drives` empty disks, which is not in service yet.
+    pub(crate) fn add_server(&self, drives: usize, runs_former_release: bool) -> Rc<Server> {
+        let world = &self.world;
+        let index = self.servers.borrow().len();
+        let root = world.add_disk(self.plan.draw_disk(&self.dice));
+        let machine = world.add_machine(address(index), self.plan.cores, root);
+        world.write_file(machine, "/proc/meminfo", b"MemTotal: 4000000 kB\n");
+        world.write_file(machine, "/proc/sys/vm/overcommit_memory", b"0\n");
+        for directory in ["/backups/", "/run/", "/tmp/"] {
+            world.write_file(machine, directory, b"");
+        }
+        for other in self.servers.borrow().iter() {
+            world.set_line(machine, other.machine, self.plan.line);
+            world.set_line(other.machine, machine, self.plan.line);
+        }
+        let server = Rc::new(Server {
+            index,
+            machine,
+            root,
+            root_snapshot: RefCell::default(),
+            zone: index.checked_rem(self.plan.zones),
+            is_gateway: drives == 0,
+            runs_former_release: Cell::new(false),
+            is_in_service: Cell::new(false),
+            drives: RefCell::default(),
+            slots: Cell::new(0),
+            process: Cell::new(None),
+            outages: RefCell::default(),
+        });
+        self.servers.borrow_mut().push(server.clone());
+        server.install(self, runs_former_release);
+        for _ in 0..drives {
+            server.add_drive(self);
+        }
+        server
+    }
+}
+
+/// Hardware and settings.
+impl Server {
+    pub(crate) fn is_in_service(&self) -> bool {
+        self.is_in_service.get()
+    }
+
+    pub(crate) fn runs_former_release(&self) -> bool {
+        self.runs_former_release.get()
+    }
+
+    /// Chooses the release of later processes.
+    pub(crate) fn install(&self, site: &Site, is_former: bool) {
+        let former = site.programs.former.as_ref().filter(|_| is_former);
+        site.world.install_program(self.machine, former.unwrap_or(&site.programs.program));
+        self.runs_former_release.set(is_former);
+    }
+
+    pub(crate) fn drives(&self) -> Vec<Rc<Drive>> {
+        self.drives.borrow().clone()
+    }
+
+    /// Mounts an empty disk, and adds it to `--data`.
+    pub(crate) fn add_drive(&self, site: &Site) -> Rc<Drive> {
+        self.slots.set(self.slots.get() + 1);
+        let path = format!("/mnt/{self}d{}", self.slots.get());
+        let drive = Rc::new(Drive::new(site, self.index, path));
+        drive.plug_in(site);
+        self.drives.borrow_mut().push(drive.clone());
+        drive
+    }
+
+    /// Pulls a disk for good, and takes it out of `--data`.
+    pub(crate) fn discard_drive(&self, site: &Site, drive: &Drive) {
+        drive.unplug(site);
+        self.drives.borrow_mut().retain(|other| other.path != drive.path);
+    }
+
+    pub(crate) fn s3_address(&self) -> SocketAddrV4 {
+        SocketAddrV4::new(address(self.index), S3_PORT)
+    }
+
+    pub(crate) fn node_url(&self, site: &Site) -> Option<String> {
+        node_url(site, self.index)
+    }
+
+    /// The settings of the machine, which the server and the commands share.
+    fn command(&self, site: &Site, arguments: Vec<String>) -> GuestCommand {
+        let paths: Vec<String> = self.drives().iter().map(|drive| drive.path.clone()).collect();
+        let variables = [
+            ("XDG_RUNTIME_DIR", Some("/run".to_owned())),
+            // Page faults would take most of the real time.
+            ("_RJEM_MALLOC_CONF", Some("dirty_decay_ms:-1,narenas:1".to_owned())),
+            ("UNDERCROFT_DATA", (!self.is_gateway).then(|| paths.join(","))),
+            (
+                "UNDERCROFT_META",
+                (site.plan.has_own_meta || self.is_gateway).then(|| META.to_owned()),
+            ),
+            ("UNDERCROFT_NODE_URL", self.node_url(site)),
+            ("UNDERCROFT_ZONE", self.zone.map(|zone| format!("zone-{zone}"))),
+            ("UNDERCROFT_ROLE", self.is_gateway.then(|| "gateway".to_owned())),
+            ("UNDERCROFT_ACCESS_KEY_ID", Some(ACCESS_KEY.to_owned())),
+            ("UNDERCROFT_SECRET_ACCESS_KEY", Some(SECRET_KEY.to_owned())),
+            ("UNDERCROFT_ADMIN_TOKEN", Some(ADMIN_TOKEN.to_owned())),
+        ];
+        let set = variables.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?)));
+        GuestCommand { arguments, environment: set.collect() }
+    }
+
+    fn serve_arguments(&self, site: &Site) -> Vec<String> {
+        let mut arguments = vec![
+            "serve".to_owned(),
+            format!("--s3-listen=0.0.0.0:{S3_PORT}"),
+            format!("--admin-listen=0.0.0.0:{ADMIN_PORT}"),
+            "--console-listen=off".to_owned(),
+            "--access-log=off".to_owned(),
+            // One rare path is logged only at this level.
+            "--log-level=info,kv_raft::network=debug".to_owned(),
+        ];
+        arguments.extend(site.plan.settings.iter().cloned());
+        if let Some(interval) = site.plan.backup_interval.filter(|_| !self.is_gateway) {
+            arguments
+                .extend(["--backup-on-drives".to_owned(), format!("--backup-every={interval}")]);
+        }
+        let empty =
+            self.drives().into_iter().filter(|it| it.is_accepted_empty.get() && it.is_plugged_in());
+        arguments.extend(empty.map(|drive| format!("--accept-empty={drive}")));
+        if self.runs_former_release() {
+            arguments.push(format!("--speaks={FORMER_FORMAT}"));
+        } else if site.plan.has_small_limits {
+            arguments.push("--small-limits".to_owned());
+        }
+        // The first machines form the cluster by themselves. Later ones run `join`.
+        let founders = 0..site.plan.drives.len();
+        if founders.contains(&self.index) && site.plan.transport.is_some() {
+            let urls: Vec<String> = founders.filter_map(|index| node_url(site, index)).collect();
+            arguments.push(format!("--join={}", urls.join(",")));
+            arguments.push(format!("--join-secret={JOIN_SECRET}"));
+        }
+        arguments
+    }
+}
+
+fn node_url(site: &Site, index: usize) -> Option<String> {
+    site.plan.transport.map(|scheme| format!("{scheme}://{}:{NODE_PORT}", address(index)))
+}
+
+/// The service manager.
+impl Server {
+    pub(crate) fn put_into_service(self: &Rc<Self>, site: &Rc<Site>) {
+        self.is_in_service.set(true);
+        self.start(site);
+    }
+
+    /// Switches the machine off for good.
+    pub(crate) fn scrap(&self, site: &Site) {
+        self.is_in_service.set(false);
+        let _never_ends = self.stop(site, Stop::PowerCut);
+    }
+
+    pub(crate) fn is_running(&self) -> bool {
+        self.process.get().is_some() && self.outages.borrow().is_empty()
+    }
+
+    pub(crate) fn has_power(&self) -> bool {
+        !self.outages.borrow().contains(&Stop::PowerCut)
+    }
+
+    pub(crate) fn signal(&self, site: &Site, signal: i32) {
+        self.process.get().into_iter().for_each(|process| site.world.signal(process, signal));
+    }
+
+    pub(crate) fn stop(&self, site: &Site, how: Stop) -> Outage {
+        self.outages.borrow_mut().push(how);
+        match how {
+            Stop::Terminate => self.signal(site, libc::SIGTERM),
+            Stop::Kill => self.signal(site, libc::SIGKILL),
+            Stop::PowerCut => site.world.cut_power(self.machine),
+        }
+        Outage(how)
+    }
+
+    /// Waits for the end of a server that is stopping, and kills it after the time that systemd allows.
+    pub(crate) async fn stopped(&self, site: &Site) {
+        let Some(process) = self.process.get() else { return };
+        site.world.timeout(Duration::from_secs(40), site.world.wait(process)).await;
+        site.world.signal(process, libc::SIGKILL);
+    }
+
+    pub(crate) fn end_outage(self: &Rc<Self>, site: &Rc<Site>, Outage(how): Outage) {
+        let at = self.outages.borrow().iter().position(|other| *other == how);
+        self.outages.borrow_mut().remove(at.expect("each outage ends once"));
+        if self.has_power() {
+            site.world.restore_power(self.machine);
+        }
+        self.start(site);
+    }
+
+    fn start(self: &Rc<Self>, site: &Rc<Site>) {
+        let is_alive = self.process.get().is_some_and(|it| site.world.exit(it).is_none());
+        if is_alive || !self.outages.borrow().is_empty() {
+            return;
+        }
+        let command = self.command(site, self.serve_arguments(site));
+        let process = site.world.start(self.machine, command).expect("the program loads");
+        self.process.set(Some(process));
+        site.world.detach(self.clone().supervise(site.clone(), process));
+    }
+
+    async fn supervise(self: Rc<Self>, site: Rc<Site>, process: ProcessId) {
+        let (exit, last_line) =
+            self.follow(&site, process, |line| site.timeline.logged(&self, line)).await;
+        if self.process.get() != Some(process) {
+            return;
+        }
+        self.process.set(None);
+        if exit != ProcessExit::Signal(libc::SIGKILL) && exit != ProcessExit::Code(0) {
+            site.timeline.step(format_args!("{self} ends with {exit:?}: {last_line:.300}"));
+        }
+        site.sleep(RESTART_PAUSE).await;
+        self.start(&site);
+    }
+
+    /// Reads the standard error of a process to its end, and reports a crash. Returns the last line too.
+    async fn follow(
+        &self,
+        site: &Site,
+        process: ProcessId,
+        mut read: impl FnMut(&str),
+    ) -> (ProcessExit, String) {
+        let crash = |evidence| site.report(Finding::new("no process crashes", evidence));
+        let mut last_line = String::new();
+        while let Some(line) = site.world.error_line(process).await {
+            read(&line);
+            if line.contains("panicked") {
+                crash(format!("{self}: {line}"));
+            }
+            last_line = line;
+        }
+        let exit = site.world.wait(process).await;
+        if !matches!(
+            exit,
+            ProcessExit::Code(_) | ProcessExit::Signal(libc::SIGKILL | libc::SIGTERM)
+        ) {
+            crash(format!("{self} ends with {exit:?} after: {last_line}"));
+        }
+        (exit, last_line)
+    }
+}
+
+/// The operator's ways to a machine.
+impl Server {
+    /// Runs `undercroft` with the words of `line`.
+    pub(crate) async fn run(&self, site: &Site, line: &str) -> CommandOutput {
+        if !self.has_power() {
+            let errors = "the machine is off".to_owned();
+            return CommandOutput { is_success: false, output: String::new(), errors };
+        }
+        let command = self.command(site, line.split(' ').map(str::to_owned).collect());
+        let process = site.world.start(self.machine, command).expect("the program loads");
+        let mut errors = String::new();
+        let ended = self.follow(site, process, |line| errors.extend([line, " "]));
+        let ended = site.world.timeout(COMMAND_PATIENCE, ended).await;
+        site.world.signal(process, libc::SIGKILL);
+        let is_success = matches!(ended, Some((ProcessExit::Code(0), _)));
+        CommandOutput { is_success, output: site.world.take_output(process), errors }
+    }
+
+    pub(crate) async fn admin(&self, site: &Site, request: Request) -> Option<Response> {
+        let request = request.header("authorization", format!("Bearer {ADMIN_TOKEN}"));
+        let to = SocketAddrV4::new(address(self.index), ADMIN_PORT);
+        request.send(&site.world, site.office, to).await.ok().filter(|response| response.is_whole)
+    }
+
+    /// The reply of the admin API to a GET, whatever its status; null without one.
+    pub(crate) async fn ask(&self, site: &Site, path: &str) -> Value {
+        self.admin(site, Request::new("GET", path))
+            .await
+            .map(|response| response.json())
+            .unwrap_or_default()
+    }
+}
+
+impl fmt::Display for Server {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "m{}", self.index + 1)
+    }
+}

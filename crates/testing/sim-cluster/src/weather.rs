@@ -1,0 +1,339 @@
+//! The faults that destroy nothing, and so may strike in any number and at any time.
+
+use std::cell::{Cell, RefCell};
+use std::fmt;
+use std::rc::Rc;
+use std::time::Duration;
+
+use sim_linux::{DiskFault, DiskId, NetworkLine};
+
+use crate::clients::Clients;
+use crate::http::Request;
+use crate::site::{Drive, Outage, Server, Site, Stop};
+
+const SECOND: Duration = Duration::from_secs(1);
+/// How often a wait looks whether the weather may change again.
+const LOOK: Duration = Duration::from_millis(200);
+/// Workers whose pause stands for the hours that they take in a large store.
+const SLOW_WORKERS: [&str; 5] = ["sweep", "sweep", "repair", "rebalance", "shard-census"];
+
+/// From the first machine to the second.
+type Route = [Rc<Server>; 2];
+
+#[derive(Clone)]
+enum Fault {
+    Stopped(Vec<Rc<Server>>, Stop),
+    Paused(Rc<Server>),
+    WrongClock(Rc<Server>, i64),
+    Lines(Vec<Route>, LineFault),
+    Disk(Rc<Drive>, DiskId, DiskFault),
+    /// Other files leave this many bytes on each disk.
+    Full(Vec<(Rc<Drive>, DiskId)>, u64),
+    Unplugged(Rc<Drive>),
+    PausedWorker(&'static str),
+}
+
+#[derive(Clone, Copy, Debug)]
+enum LineFault {
+    Cut,
+    /// A firewall drops the connections that begin in this direction.
+    DropsCalls,
+    Loses(f64),
+    Slow(Duration),
+    BytesPerSecond(u64),
+}
+
+/// The number of kinds that [`Weather::draw`] knows.
+const KINDS: usize = 14;
+
+pub(crate) struct Weather {
+    site: Rc<Site>,
+    /// The kinds of this run. Few kinds meet each other more often than all would.
+    kinds: Vec<usize>,
+    active: RefCell<Vec<Rc<Fault>>>,
+    changed_at: Cell<Duration>,
+    is_frozen: Cell<bool>,
+    has_ended: Cell<bool>,
+}
+
+/// No fault begins or ends while this exists.
+pub(crate) struct Frozen<'a>(&'a Weather);
+
+impl Weather {
+    pub(crate) fn new(site: Rc<Site>) -> Self {
+        let share = site.dice.one_of(&[0.2, 0.5, 1.0]);
+        let mut kinds: Vec<usize> = (0..KINDS).filter(|_| site.dice.happens(share)).collect();
+        kinds.push(site.dice.index(KINDS));
+        Self {
+            site,
+            kinds,
+            active: RefCell::default(),
+            changed_at: Cell::default(),
+            is_frozen: Cell::new(false),
+            has_ended: Cell::new(false),
+        }
+    }
+
+    /// Starts one fault after the other, until [`Self::end`]. Several of these may run at once.
+    pub(crate) async fn blow(&self, clients: &Clients) {
+        let site = &self.site;
+        loop {
+            self.wait(site.dice.up_to(6 * SECOND)).await;
+            if self.has_ended.get() {
+                return;
+            }
+            let Some(fault) = self.draw().filter(|fault| !self.overlaps(fault)) else { continue };
+            let fault = Rc::new(fault);
+            // From here on a trial waits for this fault.
+            self.active.borrow_mut().push(fault.clone());
+            self.changed_at.set(site.world.now());
+            clients.rush().await;
+            site.timeline.step(format_args!("begins: {fault}"));
+            let outages = self.begin(&fault).await;
+            self.wait(site.dice.scale(SECOND / 2..=30 * SECOND)).await;
+            site.timeline.step(format_args!("ends: {fault}"));
+            self.active.borrow_mut().retain(|other| !Rc::ptr_eq(other, &fault));
+            self.changed_at.set(site.world.now());
+            self.undo(&fault, outages).await;
+        }
+    }
+
+    /// All faults end as soon as the weather is not frozen.
+    pub(crate) fn end(&self) {
+        self.has_ended.set(true);
+    }
+
+    pub(crate) fn has_ended(&self) -> bool {
+        self.has_ended.get()
+    }
+
+    async fn wait(&self, time: Duration) {
+        let until = self.site.world.now() + time;
+        while self.is_frozen.get() || (self.site.world.now() < until && !self.has_ended()) {
+            self.site.sleep_up_to(LOOK).await;
+        }
+    }
+
+    /// Returns when the present faults have lasted for `age`.
+    pub(crate) async fn freeze(&self, age: Duration) -> Frozen<'_> {
+        self.is_frozen.set(true);
+        self.site.sleep((self.changed_at.get() + age).saturating_sub(self.site.world.now())).await;
+        Frozen(self)
+    }
+
+    pub(crate) fn is_calm(&self) -> bool {
+        self.active.borrow().is_empty()
+    }
+
+    /// Whether each part either works or does not. With parts that work at times, no answer of health is right or wrong.
+    pub(crate) fn is_clear_cut(&self) -> bool {
+        self.active.borrow().iter().all(|fault| match **fault {
+            Fault::Lines(_, fault) => matches!(fault, LineFault::Cut | LineFault::DropsCalls),
+            Fault::Disk(_, _, fault) => fault == DiskFault::Hangs,
+            _ => true,
+        })
+    }
+
+    fn draw(&self) -> Option<Fault> {
+        let site = &self.site;
+        let dice = &site.dice;
+        let server = site.any_server();
+        let drive = dice.pick(site.drives())?;
+        let on_disk = |fault| Fault::Disk(drive.clone(), drive.disk(), fault);
+        let chance = dice.one_of(&[0.02, 0.3, 1.0]);
+        Some(match dice.one_of(&self.kinds) {
+            0 => Fault::Stopped(
+                vec![server],
+                dice.one_of(&[Stop::Kill, Stop::Kill, Stop::Terminate]),
+            ),
+            1 => Fault::Stopped(vec![server], Stop::PowerCut),
+            2 => Fault::Stopped(site.servers(), Stop::PowerCut),
+            3 => Fault::Paused(server),
+            4 => {
+                let error = dice.scale(SECOND..=400 * 86_400 * SECOND).as_millis() as i64;
+                Fault::WrongClock(server, dice.one_of(&[error, -error]))
+            }
+            5 | 6 => Fault::Lines(self.draw_routes(server)?, LineFault::Cut),
+            7 => Fault::Lines(self.draw_routes(server)?, LineFault::DropsCalls),
+            8 => {
+                let faults = [
+                    LineFault::Loses(dice.one_of(&[0.02, 0.2])),
+                    LineFault::Slow(dice.scale(SECOND / 50..=SECOND)),
+                    LineFault::BytesPerSecond(dice.one_of(&[30_000, 300_000])),
+                ];
+                Fault::Lines(self.draw_routes(server)?, dice.one_of(&faults))
+            }
+            9 => {
+                let slow = DiskFault::Slow(dice.scale(SECOND / 10..=3 * SECOND));
+                on_disk(dice.one_of(&[DiskFault::Hangs, DiskFault::SyncsHang, slow]))
+            }
+            10 => on_disk(dice.one_of(&[
+                DiskFault::ReadsFail,
+                DiskFault::WritesFail,
+                DiskFault::SyncsFail,
+            ])(chance)),
+            11 => {
+                let others = site
+                    .drives()
+                    .into_iter()
+                    .filter(|it| it.path != drive.path && dice.happens(0.4));
+                let disks = others.chain([drive.clone()]).map(|it| (it.clone(), it.disk()));
+                Fault::Full(disks.collect(), dice.one_of(&[0, 40 << 20, 200 << 20]))
+            }
+            12 => Fault::Unplugged(drive),
+            _ => Fault::PausedWorker(dice.one_of(&SLOW_WORKERS)),
+        })
+    }
+
+    /// The lines between `server` and one or all other machines, in one direction or both.
+    fn draw_routes(&self, server: Rc<Server>) -> Option<Vec<Route>> {
+        let dice = &self.site.dice;
+        let mut others = self.site.servers();
+        others.retain(|other| !Rc::ptr_eq(other, &server));
+        let one = dice.pick(others.clone())?;
+        let others = if dice.happens(0.5) { vec![one] } else { others };
+        let out = others.iter().map(|other| [server.clone(), other.clone()]);
+        let back = others.iter().map(|other| [other.clone(), server.clone()]);
+        Some(match dice.index(4) {
+            0 => out.collect(),
+            1 => back.collect(),
+            _ => out.chain(back).collect(),
+        })
+    }
+
+    /// Whether the end of one fault would end the other.
+    fn overlaps(&self, new: &Fault) -> bool {
+        self.active.borrow().iter().any(|old| match (&**old, new) {
+            (Fault::Paused(old), Fault::Paused(new))
+            | (Fault::WrongClock(old, _), Fault::WrongClock(new, _)) => Rc::ptr_eq(old, new),
+            (Fault::Disk(_, old, _), Fault::Disk(_, new, _)) => old == new,
+            (Fault::Full(..), Fault::Full(..)) => true,
+            _ => false,
+        })
+    }
+
+    async fn begin(&self, fault: &Fault) -> Vec<Outage> {
+        let site = &self.site;
+        match fault {
+            Fault::Stopped(servers, how) => {
+                return servers.iter().map(|server| server.stop(site, *how)).collect();
+            }
+            Fault::Paused(server) => server.signal(site, libc::SIGSTOP),
+            Fault::WrongClock(server, ahead_ms) => {
+                site.had_wrong_clock.set(true);
+                site.world.set_clock(server.machine, *ahead_ms);
+            }
+            Fault::Lines(routes, _) => self.set_lines(routes),
+            Fault::Disk(_, disk, fault) => site.world.set_fault(*disk, Some(*fault)),
+            Fault::Full(disks, free) => {
+                disks.iter().for_each(|(_, disk)| site.world.fill(*disk, Some(*free)))
+            }
+            Fault::Unplugged(drive) => drive.unplug(site),
+            Fault::PausedWorker(name) => self.steer(name, "pause").await,
+        }
+        Vec::new()
+    }
+
+    async fn undo(&self, fault: &Fault, outages: Vec<Outage>) {
+        let site = &self.site;
+        match fault {
+            Fault::Stopped(servers, _) => {
+                servers.iter().zip(outages).for_each(|(server, it)| server.end_outage(site, it));
+            }
+            Fault::Paused(server) => server.signal(site, libc::SIGCONT),
+            Fault::WrongClock(server, _) => site.world.set_clock(server.machine, 0),
+            Fault::Lines(routes, _) => self.set_lines(routes),
+            Fault::Disk(_, disk, _) => site.world.set_fault(*disk, None),
+            Fault::Full(disks, _) => {
+                disks.iter().for_each(|(_, disk)| site.world.fill(*disk, None))
+            }
+            Fault::Unplugged(drive) => drive.plug_in(site),
+            Fault::PausedWorker(name) => self.steer(name, "resume").await,
+        }
+    }
+
+    /// Gives each of `routes` all its active faults.
+    fn set_lines(&self, routes: &[Route]) {
+        for [from, to] in routes {
+            let is_it = |[a, b]: &Route| a.machine == from.machine && b.machine == to.machine;
+            let mut line = self.site.plan.line;
+            for fault in self.active.borrow().iter() {
+                if let Fault::Lines(routes, fault) = &**fault
+                    && routes.iter().any(is_it)
+                {
+                    line = fault.applied_to(line);
+                }
+            }
+            self.site.world.set_line(from.machine, to.machine, line);
+        }
+    }
+
+    async fn steer(&self, worker: &str, order: &str) {
+        let path = format!("/workers/{worker}/{order}");
+        let servers = self.site.servers();
+        futures::future::join_all(
+            servers.iter().map(|it| it.admin(&self.site, Request::new("POST", &path))),
+        )
+        .await;
+    }
+
+    /// Resumes the workers of machines that did not answer when their fault ended.
+    pub(crate) async fn resume_workers(&self) {
+        for worker in &SLOW_WORKERS[1..] {
+            self.steer(worker, "resume").await;
+        }
+    }
+}
+
+impl Drop for Frozen<'_> {
+    fn drop(&mut self) {
+        self.0.is_frozen.set(false);
+    }
+}
+
+impl LineFault {
+    fn applied_to(self, line: NetworkLine) -> NetworkLine {
+        match self {
+            Self::Cut => NetworkLine { loss: 1.0, ..line },
+            Self::DropsCalls => NetworkLine { drops_calls: true, ..line },
+            Self::Loses(loss) => NetworkLine { loss: loss.max(line.loss), ..line },
+            Self::Slow(latency) => NetworkLine { latency, ..line },
+            Self::BytesPerSecond(bytes_per_second) => NetworkLine { bytes_per_second, ..line },
+        }
+    }
+}
+
+/// The items, separated by commas.
+pub(crate) fn listed<T: fmt::Display>(items: impl IntoIterator<Item = T>) -> String {
+    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Stopped(servers, how) => write!(out, "{how:?} of {}", listed(servers)),
+            Self::Paused(server) => write!(out, "SIGSTOP of {server}"),
+            Self::WrongClock(server, ms) => {
+                write!(out, "the clock of {server} is off by {:+} s", ms / 1000)
+            }
+            Self::Lines(routes, fault) => {
+                write!(
+                    out,
+                    "{fault:.2?} on {}",
+                    listed(routes.iter().map(|[a, b]| format!("{a}>{b}")))
+                )
+            }
+            Self::Disk(drive, _, fault) => write!(out, "{fault:.2?} on {drive}"),
+            Self::Full(disks, free) => {
+                write!(
+                    out,
+                    "{} MiB free on {}",
+                    free >> 20,
+                    listed(disks.iter().map(|(drive, _)| drive))
+                )
+            }
+            Self::Unplugged(drive) => write!(out, "{drive} is unplugged"),
+            Self::PausedWorker(name) => write!(out, "the worker {name} is paused"),
+        }
+    }
+}

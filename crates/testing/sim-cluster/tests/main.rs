@@ -1,0 +1,40 @@
+//! Seeds of the cluster simulator, played by its own program on the server that this build has made.
+
+#![cfg(all(target_os = "linux", target_arch = "x86_64"))]
+
+use std::ops::Range;
+use std::process::Command;
+
+/// Returns what the simulator has printed, and fails if a seed does.
+fn simulate(flags: &[String]) -> String {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_sim-cluster"));
+    command.arg("--program").arg(conformance::server_binary()).args(flags);
+    let output = command.output().expect("the simulator starts");
+    let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert!(output.status.success(), "{printed}{}", String::from_utf8_lossy(&output.stderr));
+    printed
+}
+
+fn play(seeds: Range<u64>, jobs: usize) {
+    let count = seeds.end - seeds.start;
+    let printed = simulate(&[format!("--seeds={seeds:?}"), format!("--jobs={jobs}")]);
+    assert!(printed.contains(&format!("\n{count} seeds with ")), "{printed}");
+}
+
+#[test]
+fn a_seed_is_the_same_run_in_fresh_processes() {
+    let [first, second] = [(); 2].map(|()| simulate(&["--seed=2".to_owned(), "--log".to_owned()]));
+    assert!(first.contains("fingerprint"), "{first}");
+    assert_eq!(first.lines().zip(second.lines()).find(|(one, other)| one != other), None);
+}
+
+#[test]
+fn seeds_keep_all_promises() {
+    match soak::is_on() {
+        true => {
+            let jobs = std::thread::available_parallelism().map_or(1, usize::from);
+            play(soak::seed()..soak::seed() + soak::rounds(0, 2000), jobs);
+        }
+        false => play(2..12, 1),
+    }
+}

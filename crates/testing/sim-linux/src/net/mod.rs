@@ -1,0 +1,118 @@
+//! The network: the lines between machines, and the sockets on them.
+
+mod datagram;
+mod stream;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+pub(crate) use datagram::{Datagram, DatagramSocket};
+use stream::Connection;
+pub(crate) use stream::StreamEnd;
+
+use crate::cpu::clock;
+use crate::disk::Inode;
+use crate::kernel::Kernel;
+use crate::object::ObjectId;
+use crate::{DiskId, MachineId};
+
+const FIRST_FREE_PORT: u16 = 32768;
+
+/// One direction of the path between two machines.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct NetworkLine {
+    /// A packet takes between this time and twice as long.
+    pub latency: Duration,
+    /// Shared by all connections.
+    pub bytes_per_second: u64,
+    /// The probability that a packet is lost. A stream sends it again, with TCP's pauses.
+    pub loss: f64,
+    /// Whether a firewall drops the connections that begin in this direction. Those of the other side still work.
+    pub drops_calls: bool,
+}
+
+impl NetworkLine {
+    /// A sound line within a rack.
+    pub const LOCAL: Self = Self {
+        latency: Duration::from_micros(50),
+        bytes_per_second: 1 << 30,
+        loss: 0.0,
+        drops_calls: false,
+    };
+}
+
+/// What a socket can be bound to. A port serves all addresses of its machine.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Endpoint {
+    Tcp(MachineId, u16),
+    Udp(MachineId, u16),
+    File(DiskId, Inode),
+}
+
+pub(crate) struct Listener {
+    pub(crate) endpoint: Endpoint,
+    pub(crate) backlog: VecDeque<ObjectId>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Route {
+    pub(crate) from: MachineId,
+    pub(crate) to: MachineId,
+}
+
+#[derive(Default)]
+pub(crate) struct Network {
+    pub(crate) lines: BTreeMap<Route, NetworkLine>,
+    pub(crate) bound: BTreeMap<Endpoint, ObjectId>,
+    /// The time at which a line has sent all that it was given.
+    busy_until: BTreeMap<Route, Duration>,
+    connections: Vec<Connection>,
+}
+
+impl Route {
+    fn back(self) -> Self {
+        Self { from: self.to, to: self.from }
+    }
+}
+
+impl Network {
+    fn line(&self, route: Route) -> NetworkLine {
+        self.lines.get(&route).copied().unwrap_or(NetworkLine::LOCAL)
+    }
+
+    /// A line that was narrow does not delay what follows its change.
+    pub(crate) fn set_line(&mut self, route: Route, line: NetworkLine) {
+        self.lines.insert(route, line);
+        self.busy_until.remove(&route);
+    }
+}
+
+impl Kernel {
+    /// The machine that `from` reaches at `address`.
+    pub(crate) fn machine_at(&self, from: MachineId, address: Ipv4Addr) -> Option<MachineId> {
+        if address.is_loopback() || address.is_unspecified() {
+            return Some(from);
+        }
+        self.machines.iter().position(|machine| machine.address == address).map(MachineId)
+    }
+
+    pub(crate) fn free_port(&mut self, machine: MachineId) -> u16 {
+        let last = &mut self.machines[machine.0].last_port;
+        *last = last.wrapping_add(1).max(FIRST_FREE_PORT);
+        *last
+    }
+
+    /// Occupies the line with `len` bytes, and returns the time at which they arrive.
+    fn arrival(&mut self, route: Route, len: usize) -> Duration {
+        let line = self.network.line(route);
+        let busy_until = self.network.busy_until.entry(route).or_default();
+        let sending = Duration::from_nanos(len as u64 * 1_000_000_000 / line.bytes_per_second);
+        *busy_until = clock::now().max(*busy_until) + sending;
+        *busy_until + line.latency + self.dice.up_to(line.latency)
+    }
+
+    fn is_lost(&self, route: Route) -> bool {
+        !self.machines[route.to.0].is_on || self.dice.happens(self.network.line(route).loss)
+    }
+}
