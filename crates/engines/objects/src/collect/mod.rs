@@ -46,6 +46,7 @@ pub use orphans::{Orphan, OrphanJudge};
 
 use crate::engine::Engine;
 use crate::error::Failure;
+use crate::metadata::pass_cost::PassCost;
 use crate::metadata::scan::Scope;
 use crate::metadata::share::Share;
 use batch::Item;
@@ -105,9 +106,10 @@ struct Tour {
     /// Where there was some.
     tokens: BTreeSet<u32>,
     from: Option<Key>,
-    began: Duration,
+    /// Of its pages, with the work on what they name.
+    cost: PassCost,
     /// Time that it took to read pages.
-    reading: Duration,
+    reading: PassCost,
     /// Changes made.
     did: u64,
     /// Drives that have not answered: they are not asked again.
@@ -150,8 +152,16 @@ impl Collector {
         self.engine.report_oldest_read().await?;
         let silent = Silent::default();
         let tokens = BTreeSet::new();
-        let (from, began, reading) = (None, now, Duration::ZERO);
-        Ok(Some(Tour { scope, tokens, from, began, reading, did: 0, silent, unreadable: 0 }))
+        Ok(Some(Tour {
+            scope,
+            tokens,
+            from: None,
+            cost: PassCost::default(),
+            reading: PassCost::default(),
+            did: 0,
+            silent,
+            unreadable: 0,
+        }))
     }
 
     /// One page of a tour. Whether there is more.
@@ -162,7 +172,7 @@ impl Collector {
         let clock = &engine.inner.runtime.clock;
         let began = clock.monotonic();
         let mut page = pages::read(kv, &tour.scope, self.share, from, horizon, PAGE).await?;
-        tour.reading += clock.monotonic().saturating_sub(began);
+        tour.reading.add_step(clock.monotonic().saturating_sub(began));
         tour.unreadable += page.unreadable;
         tour.tokens.append(&mut page.tokens);
         if !page.filed.is_empty() {
@@ -188,6 +198,7 @@ impl Collector {
             tour.did += engine.collect_set(&filed).await?;
         }
         tour.from = page.next;
+        tour.cost.add_step(clock.monotonic().saturating_sub(began));
         Ok(tour.from.is_some())
     }
 
@@ -202,16 +213,15 @@ impl Collector {
             );
         }
         let now = self.engine.inner.runtime.clock.monotonic();
-        let took = now.saturating_sub(tour.began);
         if let Scope::All = tour.scope {
-            self.next_wide = now + (tour.reading * WIDE_TOUR_REST).clamp(TOUR_INTERVAL, REST_MAX);
+            self.next_wide = now + tour.reading.rest(WIDE_TOUR_REST).clamp(TOUR_INTERVAL, REST_MAX);
         }
         if tour.did > 0 {
             // What was done has made more garbage that may go.
             self.next = now;
             return Progress::More;
         }
-        self.next = now + (took * TOUR_REST).clamp(TOUR_INTERVAL, REST_MAX);
+        self.next = now + tour.cost.rest(TOUR_REST).clamp(TOUR_INTERVAL, REST_MAX);
         Progress::Idle(LOOK)
     }
 }

@@ -9,6 +9,7 @@ pub(crate) mod layout_guard;
 pub(crate) mod ledger;
 pub(crate) mod lock;
 pub(crate) mod new_keys;
+pub(crate) mod pass_cost;
 pub(crate) mod pending;
 pub(crate) mod proof;
 pub(crate) mod read_horizon;

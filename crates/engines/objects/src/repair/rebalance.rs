@@ -36,6 +36,7 @@ use super::retired::pack;
 use super::{SMALL_AT_ONCE, SMALL_BYTES};
 use crate::engine::Engine;
 use crate::error::Failure;
+use crate::metadata::pass_cost::PassCost;
 use crate::metadata::scan::Homes;
 
 /// How soon a change of the layout is noticed, and how often the drives are looked at.
@@ -95,7 +96,7 @@ struct Pass {
     looked: Duration,
     saved: Duration,
     /// Time that it took to go over the records.
-    reading: Duration,
+    reading: PassCost,
 }
 
 /// What a pass does; and the first record that was not looked at, if it is not the first of all.
@@ -276,7 +277,7 @@ impl Rebalancer {
             states: self.takers().await,
             looked: now,
             saved: now,
-            reading: Duration::ZERO,
+            reading: PassCost::default(),
         }))
     }
 
@@ -303,7 +304,7 @@ impl Rebalancer {
             self.move_some(pass, movers).await?;
         }
         if !pass.has_moved {
-            pass.reading += self.now().saturating_sub(began);
+            pass.reading.add_step(self.now().saturating_sub(began));
         }
         self.engine.inner.upkeep.waits.lock().exposed = pass.exposed;
         if !matches!(pass.stage, Stage::Weigh(_)) {
@@ -510,7 +511,7 @@ impl Rebalancer {
         let now = self.now();
         let backoff = Backoff::new(AGAIN_MIN, AGAIN);
         self.pause = if left == 0 { Duration::ZERO } else { backoff.pause_after(self.pause) };
-        let rest = if left == 0 { AGAIN } else { self.pause }.max(pass.reading * REST);
+        let rest = if left == 0 { AGAIN } else { self.pause }.max(pass.reading.rest(REST));
         let mut waits = self.engine.inner.upkeep.waits.lock();
         (waits.moves, waits.exposed) = (pass.blocked, 0);
         waits.held = (pass.held > 0).then(|| (pass.held, self.engine.now()));

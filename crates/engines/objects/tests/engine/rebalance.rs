@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use erasure::{BlobShape, Geometry};
 use futures::future::join;
@@ -13,7 +14,7 @@ use object_records::rebalance as schema;
 use object_records::{BlobLocation, Record as _};
 use objects::*;
 use placement::DriveRole;
-use runtime::{Progress, Worker};
+use runtime::{Progress, SimClock, Worker};
 use types::DriveId;
 
 use crate::repair::{Crew, all_is_whole, blobs};
@@ -301,4 +302,55 @@ async fn a_drain_goes_on_as_soon_as_a_drive_returns_that_it_waited_for() {
     assert!(!world.engine.is_needed(leaves).await.expect("a look"));
     all_are_there(&world, COUNT).await;
     all_is_well(&world).await;
+}
+
+/// Makes one scan wait for an hour.
+struct MetadataOutage {
+    clock: Arc<SimClock>,
+    is_due: AtomicBool,
+}
+
+#[async_trait::async_trait]
+impl kv::interpose::Interposer for MetadataOutage {
+    async fn before(&self, call: kv::interpose::Call<'_>) -> Result<(), kv::KvError> {
+        if matches!(call, kv::interpose::Call::Scan) && self.is_due.swap(false, Ordering::Relaxed) {
+            self.clock.advance(Duration::from_secs(3600));
+        }
+        Ok(())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_drain_goes_on_soon_after_an_outage_has_slowed_its_pass() {
+    let mut world = World::sized(6, |kv| kv).await;
+    let geometry = "3+2".parse::<Geometry>().expect("a geometry");
+    assert!(world.engine.set_layout(world.layout.clone(), geometry));
+    fill(&world, 1).await;
+    let copies = blobs(&world).await.remove(0).location.copies;
+    let is_spare = |drive: &DriveId| copies.iter().all(|copy| copy.drive != *drive);
+    let spare = world.layout.drives.iter().map(|drive| drive.id).find(is_spare).expect("a spare");
+    let leaves = copies[0].drive;
+    let drain = |drive: &mut placement::Drive| drive.state = DriveRole::Draining;
+    world.layout = world.layout.with_change(leaves, drain).expect("there");
+
+    let clock = Arc::new(SimClock::default());
+    let outage = Arc::new(MetadataOutage { clock: clock.clone(), is_due: AtomicBool::new(false) });
+    let engine = world.engine_with(|config| {
+        config.kv = kv::interpose::Interposed::new(config.kv.clone(), outage.clone());
+        config.runtime.clock = clock.clone();
+        config.geometry = geometry;
+    });
+    let engine = engine.await;
+    let mut worker = rebalancer(&engine);
+    let mut run = async || while worker.step().await.expect("a step") == Progress::More {};
+    let away = world.carrier.detach(spare).expect("a drive");
+    outage.is_due.store(true, Ordering::Relaxed);
+    run().await;
+    assert!(!outage.is_due.load(Ordering::Relaxed), "the pass has met the outage");
+    assert!(engine.is_needed(leaves).await.expect("a look"), "the shard has nowhere to go");
+
+    world.carrier.attach(spare, away);
+    clock.advance(Duration::from_secs(60));
+    run().await;
+    assert!(!engine.is_needed(leaves).await.expect("a look"));
 }
