@@ -10,7 +10,7 @@ use crate::{play, search};
 
 /// Plays simulated clusters, and prints the seeds that break a promise.
 #[derive(Parser)]
-struct Flags {
+struct SimulatorFlags {
     /// Play one seed, and print its timeline.
     #[arg(long, conflicts_with = "seeds", required_unless_present = "seeds")]
     seed: Option<u64>,
@@ -30,12 +30,12 @@ struct Flags {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    programs: Programs,
+    programs: ProgramFiles,
 }
 
 /// The programs that the machines run.
 #[derive(Args, Clone)]
-pub(crate) struct Programs {
+pub(crate) struct ProgramFiles {
     /// The program under test.
     #[arg(long, value_name = "FILE", default_value = "target/quick/undercroft")]
     pub(crate) program: PathBuf,
@@ -44,7 +44,7 @@ pub(crate) struct Programs {
     pub(crate) former: Option<PathBuf>,
 }
 
-impl Programs {
+impl ProgramFiles {
     /// The flags that select them.
     pub(crate) fn flags(&self) -> Vec<String> {
         let program = format!("--program={}", self.program.display());
@@ -61,7 +61,7 @@ fn range(text: &str) -> Result<Range<u64>, String> {
 
 /// Runs the command line of this process.
 pub fn main() -> ExitCode {
-    let flags = Flags::parse();
+    let flags = SimulatorFlags::parse();
     let programs = flags.programs;
     if let Some(path) = programs.former.iter().chain([&programs.program]).find(|it| !it.is_file()) {
         eprintln!("{} does not exist: build it with `make run`, or name another", path.display());
@@ -73,9 +73,9 @@ pub fn main() -> ExitCode {
         }
         Some(seed) => {
             let detail = match (flags.json, flags.log) {
-                (true, _) => play::Detail::Nothing,
-                (false, false) => play::Detail::Timeline,
-                (false, true) => play::Detail::Logs,
+                (true, _) => play::PrintLevel::Nothing,
+                (false, false) => play::PrintLevel::Timeline,
+                (false, true) => play::PrintLevel::Logs,
             };
             let outcome = match play::run(seed, programs, detail) {
                 Ok(outcome) => outcome,

@@ -18,7 +18,7 @@ pub(crate) type Moment = u64;
 const NEVER: Moment = u64::MAX;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Kind {
+pub(crate) enum RegisterKind {
     Object,
     Item,
     Message,
@@ -26,7 +26,7 @@ pub(crate) enum Kind {
 
 pub(crate) struct Ledger {
     world: World,
-    histories: RefCell<BTreeMap<(Kind, String), Vec<Event>>>,
+    histories: RefCell<BTreeMap<(RegisterKind, String), Vec<Event>>>,
     serial: Cell<u64>,
 }
 
@@ -46,30 +46,35 @@ impl Ledger {
     }
 
     /// An operation has taken effect between `began` and now.
-    pub(crate) fn done(&self, kind: Kind, key: &str, began: Moment, what: What) {
+    pub(crate) fn done(&self, kind: RegisterKind, key: &str, began: Moment, what: What) {
         self.add(kind, key, Event { what, began, ended: self.now(), is_certain: true });
     }
 
     /// A write may take effect at any time after `began`, or never.
-    pub(crate) fn unknown(&self, kind: Kind, key: &str, began: Moment, what: What) {
+    pub(crate) fn unknown(&self, kind: RegisterKind, key: &str, began: Moment, what: What) {
         self.add(kind, key, Event { what, began, ended: NEVER, is_certain: false });
     }
 
-    fn add(&self, kind: Kind, key: &str, event: Event) {
+    fn add(&self, kind: RegisterKind, key: &str, event: Event) {
         self.histories.borrow_mut().entry((kind, key.to_owned())).or_default().push(event);
     }
 
-    pub(crate) fn history(&self, kind: Kind, key: &str) -> Vec<Event> {
+    pub(crate) fn history(&self, kind: RegisterKind, key: &str) -> Vec<Event> {
         self.histories.borrow().get(&(kind, key.to_owned())).cloned().unwrap_or_default()
     }
 
-    pub(crate) fn keys(&self, kind: Kind) -> Vec<String> {
+    pub(crate) fn keys(&self, kind: RegisterKind) -> Vec<String> {
         let histories = self.histories.borrow();
         histories.keys().filter(|(other, _)| *other == kind).map(|(_, key)| key.clone()).collect()
     }
 
     /// Records a listing of all keys of a kind, which was read from `began` until now.
-    pub(crate) fn listed(&self, kind: Kind, began: Moment, listing: &BTreeMap<String, Content>) {
+    pub(crate) fn listed(
+        &self,
+        kind: RegisterKind,
+        began: Moment,
+        listing: &BTreeMap<String, Content>,
+    ) {
         let absent = self.keys(kind).into_iter().filter(|key| !listing.contains_key(key));
         for key in absent.chain(listing.keys().cloned()) {
             self.done(kind, &key, began, What::Saw(listing.get(&key).copied()));

@@ -8,7 +8,7 @@ use sim_linux::{Dice, DiskModel, NameOrder, NetworkLine, SchedulingOdds};
 /// The format that the previous release writes.
 pub(crate) const FORMER_FORMAT: u32 = 4;
 
-pub(crate) struct Plan {
+pub(crate) struct ClusterPlan {
     /// The number of drives of each machine; a gateway has none.
     pub(crate) drives: Vec<usize>,
     /// 0 if machines have no zone.
@@ -33,7 +33,7 @@ pub(crate) struct Plan {
     has_equal_drives: bool,
 }
 
-impl Plan {
+impl ClusterPlan {
     pub(crate) fn draw(dice: &Dice) -> Self {
         // Time grows with the square of the machines, so large clusters are rare.
         let machines = match dice.happens(0.05) {
@@ -97,7 +97,7 @@ pub(crate) fn draw_scheduling(dice: &Dice) -> SchedulingOdds {
     }
 }
 
-impl fmt::Display for Plan {
+impl fmt::Display for ClusterPlan {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "drives {:?}, {}", self.drives, self.transport.unwrap_or("no peers"))?;
         if let Some([data, parity]) = self.geometry {

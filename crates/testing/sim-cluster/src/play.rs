@@ -11,11 +11,11 @@ use futures::{FutureExt as _, StreamExt as _};
 use serde::{Deserialize, Serialize};
 use sim_linux::{Dice, World};
 
-use crate::cli::Programs;
+use crate::cli::ProgramFiles;
 use crate::clients::{ClientState, Clients, LARGE_BYTES, Served};
 use crate::http::{Request, Slowness};
 use crate::operator::Operator;
-use crate::site::Site;
+use crate::site::{CommandOutput, Site};
 use crate::timeline::Timeline;
 use crate::weather::Weather;
 use crate::{Checked, Finding, plan};
@@ -29,14 +29,14 @@ const COLLECTION_TIME: Duration = Duration::from_secs(120);
 
 /// What a run prints while it goes on.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Detail {
+pub(crate) enum PrintLevel {
     Nothing,
     Timeline,
     Logs,
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Outcome {
+pub(crate) struct RunOutcome {
     seed: u64,
     plan: String,
     pub(crate) finding: Option<Finding>,
@@ -49,7 +49,7 @@ pub(crate) struct Outcome {
     fingerprint: String,
 }
 
-pub(crate) fn run(seed: u64, programs: Programs, detail: Detail) -> io::Result<Outcome> {
+pub(crate) fn run(seed: u64, programs: ProgramFiles, detail: PrintLevel) -> io::Result<RunOutcome> {
     let dice = Dice::new(seed);
     World::run(dice.split(), plan::draw_scheduling(&dice), async move |world: World| {
         let (sender, mut findings) = mpsc::unbounded();
@@ -59,17 +59,30 @@ pub(crate) fn run(seed: u64, programs: Programs, detail: Detail) -> io::Result<O
             Either::Left((finding, _)) => finding,
             Either::Right((verdict, _)) => verdict.err(),
         };
-        Outcome {
+        let seconds = world.now().as_secs();
+        if finding.is_some() && detail >= PrintLevel::Timeline {
+            print_status(&site).await;
+        }
+        RunOutcome {
             seed,
             plan: site.plan.to_string(),
             finding,
             timeline: site.timeline.last_steps(),
             rare_paths: site.timeline.counts(),
-            seconds: world.now().as_secs(),
+            seconds,
             system_calls: world.calls(),
             fingerprint: format!("{:016x}", world.fingerprint()),
         }
     })
+}
+
+/// Shows what the operator would see at the failure.
+async fn print_status(site: &Site) {
+    let server = site.running_server();
+    for line in ["status", "drive list"] {
+        let CommandOutput { output, errors, .. } = server.run(site, line).await;
+        println!("{server}$ {line}\n{output}{errors}");
+    }
 }
 
 async fn play(site: &Rc<Site>) -> Checked {
@@ -235,7 +248,7 @@ async fn collect(site: &Site, clients: &Clients, operator: &Operator<'_>) -> Che
     shrinks_to(0).await
 }
 
-impl fmt::Display for Outcome {
+impl fmt::Display for RunOutcome {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { seed, plan, seconds, system_calls, fingerprint, .. } = self;
         match &self.finding {

@@ -6,15 +6,15 @@ use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 use std::sync::Mutex;
 
-use crate::cli::Programs;
-use crate::play::Outcome;
+use crate::cli::ProgramFiles;
+use crate::play::RunOutcome;
 use crate::rare_paths::RARE_PATHS;
 
 /// A seed that takes more processor time has a loop that never waits.
 const PROCESSOR_SECONDS_MAX: u64 = 900;
 
 #[derive(Default)]
-struct Tally {
+struct SearchTally {
     seeds: Range<u64>,
     played: usize,
     failed: usize,
@@ -28,9 +28,9 @@ pub(crate) fn run(
     seeds: Range<u64>,
     jobs: usize,
     failures_max: usize,
-    programs: &Programs,
+    programs: &ProgramFiles,
 ) -> bool {
-    let tally = Mutex::new(Tally { seeds, ..Tally::default() });
+    let tally = Mutex::new(SearchTally { seeds, ..SearchTally::default() });
     let lock = || tally.lock().expect("no job panics");
     let next = || {
         let mut tally = lock();
@@ -51,9 +51,9 @@ pub(crate) fn run(
     tally.failed == 0
 }
 
-fn play_apart(seed: u64, programs: &Programs) -> Result<Outcome, String> {
-    let own = std::env::current_exe().map_err(|error| error.to_string())?;
-    let mut command = Command::new(own);
+fn play_apart(seed: u64, programs: &ProgramFiles) -> Result<RunOutcome, String> {
+    // This name works even if a build replaces the file during the search.
+    let mut command = Command::new("/proc/self/exe");
     command.args(["--json", "--seed", &seed.to_string()]).args(programs.flags());
     limit_processor_time(&mut command);
     let output = command.output().map_err(|error| error.to_string())?;
@@ -78,8 +78,8 @@ fn limit_processor_time(command: &mut Command) {
     }
 }
 
-impl Tally {
-    fn add(&mut self, seed: u64, outcome: Result<Outcome, String>, programs: &Programs) {
+impl SearchTally {
+    fn add(&mut self, seed: u64, outcome: Result<RunOutcome, String>, programs: &ProgramFiles) {
         self.played += 1;
         let failure = match outcome {
             Err(why) => Some(format!("seed {seed} fails: {why}")),

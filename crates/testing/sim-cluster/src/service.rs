@@ -19,7 +19,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// The machines that must serve all requests.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Demand {
+pub(crate) enum ServiceDemand {
     /// Only those that say that they are ready.
     Ready,
     /// At least one.
@@ -29,7 +29,7 @@ pub(crate) enum Demand {
 }
 
 /// What one machine has said and done.
-struct Probe {
+struct MachineProbe {
     server: Rc<Server>,
     /// Whether it said so before and after the requests.
     is_ready: bool,
@@ -39,7 +39,7 @@ struct Probe {
     writes: Served,
 }
 
-impl Probe {
+impl MachineProbe {
     async fn of(
         site: &Site,
         clients: &Clients,
@@ -89,14 +89,15 @@ impl Probe {
 }
 
 /// Sends requests to all running machines until they meet `demand`.
-pub(crate) async fn check(site: &Site, clients: &Clients, demand: Demand) -> Checked {
+pub(crate) async fn check(site: &Site, clients: &Clients, demand: ServiceDemand) -> Checked {
     let deadline = site.world.now() + RECOVERY_TIME;
     let keys = clients.sample_of_objects();
     let keys = &keys[..];
     loop {
         let is_last = site.world.now() >= deadline;
         let running = site.servers().into_iter().filter(|server| server.is_running());
-        let probes = try_join_all(running.map(|it| Probe::of(site, clients, it, keys))).await?;
+        let probes =
+            try_join_all(running.map(|it| MachineProbe::of(site, clients, it, keys))).await?;
         match judge(&probes, demand) {
             Err(_) if !is_last => {
                 site.sleep(PAUSE.max((site.world.now() + RECOVERY_TIME - deadline) / 2)).await
@@ -106,12 +107,12 @@ pub(crate) async fn check(site: &Site, clients: &Clients, demand: Demand) -> Che
     }
 }
 
-fn judge(probes: &[Probe], demand: Demand) -> Checked {
+fn judge(probes: &[MachineProbe], demand: ServiceDemand) -> Checked {
     let failures: Vec<String> = probes.iter().filter_map(|probe| probe.all().err()).collect();
     let is_met = match demand {
-        Demand::Ready => true,
-        Demand::Any => failures.len() < probes.len(),
-        Demand::All => failures.is_empty() && !probes.is_empty(),
+        ServiceDemand::Ready => true,
+        ServiceDemand::Any => failures.len() < probes.len(),
+        ServiceDemand::All => failures.is_empty() && !probes.is_empty(),
     };
     if !is_met {
         return Err(Finding::new("a permitted loss stops no request", listed(failures)));

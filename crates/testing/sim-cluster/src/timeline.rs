@@ -6,7 +6,7 @@ use std::fmt::Display;
 
 use sim_linux::World;
 
-use crate::play::Detail;
+use crate::play::PrintLevel;
 use crate::rare_paths::RARE_PATHS;
 
 /// A failure shows this many of the last steps.
@@ -14,13 +14,13 @@ const STEPS_SHOWN: usize = 40;
 
 pub(crate) struct Timeline {
     world: World,
-    detail: Detail,
+    detail: PrintLevel,
     steps: RefCell<VecDeque<String>>,
     counts: RefCell<BTreeMap<String, u64>>,
 }
 
 impl Timeline {
-    pub(crate) fn new(world: World, detail: Detail) -> Self {
+    pub(crate) fn new(world: World, detail: PrintLevel) -> Self {
         Self { world, detail, steps: RefCell::default(), counts: RefCell::default() }
     }
 
@@ -31,7 +31,7 @@ impl Timeline {
     /// A fault, or a step of the operator.
     pub(crate) fn step(&self, text: impl Display) {
         let line = self.stamped(text);
-        if self.detail >= Detail::Timeline {
+        if self.detail >= PrintLevel::Timeline {
             println!("{line}");
         }
         let mut steps = self.steps.borrow_mut();
@@ -43,7 +43,7 @@ impl Timeline {
 
     /// A line that only `--log` shows.
     pub(crate) fn detail(&self, text: impl Display) {
-        if self.detail == Detail::Logs {
+        if self.detail == PrintLevel::Logs {
             println!("{}", self.stamped(format_args!("    {text}")));
         }
     }

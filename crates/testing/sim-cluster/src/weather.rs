@@ -9,7 +9,7 @@ use sim_linux::{DiskFault, DiskId, NetworkLine};
 
 use crate::clients::Clients;
 use crate::http::Request;
-use crate::site::{Drive, Outage, Server, Site, Stop};
+use crate::site::{Drive, Outage, Server, Site, StopKind};
 
 const SECOND: Duration = Duration::from_secs(1);
 /// How often a wait looks whether the weather may change again.
@@ -21,8 +21,8 @@ const SLOW_WORKERS: [&str; 5] = ["sweep", "sweep", "repair", "rebalance", "shard
 type Route = [Rc<Server>; 2];
 
 #[derive(Clone)]
-enum Fault {
-    Stopped(Vec<Rc<Server>>, Stop),
+enum ActiveFault {
+    Stopped(Vec<Rc<Server>>, StopKind),
     Paused(Rc<Server>),
     WrongClock(Rc<Server>, i64),
     Lines(Vec<Route>, LineFault),
@@ -50,14 +50,14 @@ pub(crate) struct Weather {
     site: Rc<Site>,
     /// The kinds of this run. Few kinds meet each other more often than all would.
     kinds: Vec<usize>,
-    active: RefCell<Vec<Rc<Fault>>>,
+    active: RefCell<Vec<Rc<ActiveFault>>>,
     changed_at: Cell<Duration>,
     is_frozen: Cell<bool>,
     has_ended: Cell<bool>,
 }
 
 /// No fault begins or ends while this exists.
-pub(crate) struct Frozen<'a>(&'a Weather);
+pub(crate) struct FrozenWeather<'a>(&'a Weather);
 
 impl Weather {
     pub(crate) fn new(site: Rc<Site>) -> Self {
@@ -115,10 +115,10 @@ impl Weather {
     }
 
     /// Returns when the present faults have lasted for `age`.
-    pub(crate) async fn freeze(&self, age: Duration) -> Frozen<'_> {
+    pub(crate) async fn freeze(&self, age: Duration) -> FrozenWeather<'_> {
         self.is_frozen.set(true);
         self.site.sleep((self.changed_at.get() + age).saturating_sub(self.site.world.now())).await;
-        Frozen(self)
+        FrozenWeather(self)
     }
 
     pub(crate) fn is_calm(&self) -> bool {
@@ -128,40 +128,40 @@ impl Weather {
     /// Whether each part either works or does not. With parts that work at times, no answer of health is right or wrong.
     pub(crate) fn is_clear_cut(&self) -> bool {
         self.active.borrow().iter().all(|fault| match **fault {
-            Fault::Lines(_, fault) => matches!(fault, LineFault::Cut | LineFault::DropsCalls),
-            Fault::Disk(_, _, fault) => fault == DiskFault::Hangs,
+            ActiveFault::Lines(_, fault) => matches!(fault, LineFault::Cut | LineFault::DropsCalls),
+            ActiveFault::Disk(_, _, fault) => fault == DiskFault::Hangs,
             _ => true,
         })
     }
 
-    fn draw(&self) -> Option<Fault> {
+    fn draw(&self) -> Option<ActiveFault> {
         let site = &self.site;
         let dice = &site.dice;
         let server = site.any_server();
         let drive = dice.pick(site.drives())?;
-        let on_disk = |fault| Fault::Disk(drive.clone(), drive.disk(), fault);
+        let on_disk = |fault| ActiveFault::Disk(drive.clone(), drive.disk(), fault);
         let chance = dice.one_of(&[0.02, 0.3, 1.0]);
         Some(match dice.one_of(&self.kinds) {
-            0 => Fault::Stopped(
+            0 => ActiveFault::Stopped(
                 vec![server],
-                dice.one_of(&[Stop::Kill, Stop::Kill, Stop::Terminate]),
+                dice.one_of(&[StopKind::Kill, StopKind::Kill, StopKind::Terminate]),
             ),
-            1 => Fault::Stopped(vec![server], Stop::PowerCut),
-            2 => Fault::Stopped(site.servers(), Stop::PowerCut),
-            3 => Fault::Paused(server),
+            1 => ActiveFault::Stopped(vec![server], StopKind::PowerCut),
+            2 => ActiveFault::Stopped(site.servers(), StopKind::PowerCut),
+            3 => ActiveFault::Paused(server),
             4 => {
                 let error = dice.scale(SECOND..=400 * 86_400 * SECOND).as_millis() as i64;
-                Fault::WrongClock(server, dice.one_of(&[error, -error]))
+                ActiveFault::WrongClock(server, dice.one_of(&[error, -error]))
             }
-            5 | 6 => Fault::Lines(self.draw_routes(server)?, LineFault::Cut),
-            7 => Fault::Lines(self.draw_routes(server)?, LineFault::DropsCalls),
+            5 | 6 => ActiveFault::Lines(self.draw_routes(server)?, LineFault::Cut),
+            7 => ActiveFault::Lines(self.draw_routes(server)?, LineFault::DropsCalls),
             8 => {
                 let faults = [
                     LineFault::Loses(dice.one_of(&[0.02, 0.2])),
                     LineFault::Slow(dice.scale(SECOND / 50..=SECOND)),
                     LineFault::BytesPerSecond(dice.one_of(&[30_000, 300_000])),
                 ];
-                Fault::Lines(self.draw_routes(server)?, dice.one_of(&faults))
+                ActiveFault::Lines(self.draw_routes(server)?, dice.one_of(&faults))
             }
             9 => {
                 let slow = DiskFault::Slow(dice.scale(SECOND / 10..=3 * SECOND));
@@ -178,10 +178,10 @@ impl Weather {
                     .into_iter()
                     .filter(|it| it.path != drive.path && dice.happens(0.4));
                 let disks = others.chain([drive.clone()]).map(|it| (it.clone(), it.disk()));
-                Fault::Full(disks.collect(), dice.one_of(&[0, 40 << 20, 200 << 20]))
+                ActiveFault::Full(disks.collect(), dice.one_of(&[0, 40 << 20, 200 << 20]))
             }
-            12 => Fault::Unplugged(drive),
-            _ => Fault::PausedWorker(dice.one_of(&SLOW_WORKERS)),
+            12 => ActiveFault::Unplugged(drive),
+            _ => ActiveFault::PausedWorker(dice.one_of(&SLOW_WORKERS)),
         })
     }
 
@@ -202,53 +202,55 @@ impl Weather {
     }
 
     /// Whether the end of one fault would end the other.
-    fn overlaps(&self, new: &Fault) -> bool {
+    fn overlaps(&self, new: &ActiveFault) -> bool {
         self.active.borrow().iter().any(|old| match (&**old, new) {
-            (Fault::Paused(old), Fault::Paused(new))
-            | (Fault::WrongClock(old, _), Fault::WrongClock(new, _)) => Rc::ptr_eq(old, new),
-            (Fault::Disk(_, old, _), Fault::Disk(_, new, _)) => old == new,
-            (Fault::Full(..), Fault::Full(..)) => true,
+            (ActiveFault::Paused(old), ActiveFault::Paused(new))
+            | (ActiveFault::WrongClock(old, _), ActiveFault::WrongClock(new, _)) => {
+                Rc::ptr_eq(old, new)
+            }
+            (ActiveFault::Disk(_, old, _), ActiveFault::Disk(_, new, _)) => old == new,
+            (ActiveFault::Full(..), ActiveFault::Full(..)) => true,
             _ => false,
         })
     }
 
-    async fn begin(&self, fault: &Fault) -> Vec<Outage> {
+    async fn begin(&self, fault: &ActiveFault) -> Vec<Outage> {
         let site = &self.site;
         match fault {
-            Fault::Stopped(servers, how) => {
+            ActiveFault::Stopped(servers, how) => {
                 return servers.iter().map(|server| server.stop(site, *how)).collect();
             }
-            Fault::Paused(server) => server.signal(site, libc::SIGSTOP),
-            Fault::WrongClock(server, ahead_ms) => {
+            ActiveFault::Paused(server) => server.signal(site, libc::SIGSTOP),
+            ActiveFault::WrongClock(server, ahead_ms) => {
                 site.had_wrong_clock.set(true);
                 site.world.set_clock(server.machine, *ahead_ms);
             }
-            Fault::Lines(routes, _) => self.set_lines(routes),
-            Fault::Disk(_, disk, fault) => site.world.set_fault(*disk, Some(*fault)),
-            Fault::Full(disks, free) => {
+            ActiveFault::Lines(routes, _) => self.set_lines(routes),
+            ActiveFault::Disk(_, disk, fault) => site.world.set_fault(*disk, Some(*fault)),
+            ActiveFault::Full(disks, free) => {
                 disks.iter().for_each(|(_, disk)| site.world.fill(*disk, Some(*free)))
             }
-            Fault::Unplugged(drive) => drive.unplug(site),
-            Fault::PausedWorker(name) => self.steer(name, "pause").await,
+            ActiveFault::Unplugged(drive) => drive.unplug(site),
+            ActiveFault::PausedWorker(name) => self.steer(name, "pause").await,
         }
         Vec::new()
     }
 
-    async fn undo(&self, fault: &Fault, outages: Vec<Outage>) {
+    async fn undo(&self, fault: &ActiveFault, outages: Vec<Outage>) {
         let site = &self.site;
         match fault {
-            Fault::Stopped(servers, _) => {
+            ActiveFault::Stopped(servers, _) => {
                 servers.iter().zip(outages).for_each(|(server, it)| server.end_outage(site, it));
             }
-            Fault::Paused(server) => server.signal(site, libc::SIGCONT),
-            Fault::WrongClock(server, _) => site.world.set_clock(server.machine, 0),
-            Fault::Lines(routes, _) => self.set_lines(routes),
-            Fault::Disk(_, disk, _) => site.world.set_fault(*disk, None),
-            Fault::Full(disks, _) => {
+            ActiveFault::Paused(server) => server.signal(site, libc::SIGCONT),
+            ActiveFault::WrongClock(server, _) => site.world.set_clock(server.machine, 0),
+            ActiveFault::Lines(routes, _) => self.set_lines(routes),
+            ActiveFault::Disk(_, disk, _) => site.world.set_fault(*disk, None),
+            ActiveFault::Full(disks, _) => {
                 disks.iter().for_each(|(_, disk)| site.world.fill(*disk, None))
             }
-            Fault::Unplugged(drive) => drive.plug_in(site),
-            Fault::PausedWorker(name) => self.steer(name, "resume").await,
+            ActiveFault::Unplugged(drive) => drive.plug_in(site),
+            ActiveFault::PausedWorker(name) => self.steer(name, "resume").await,
         }
     }
 
@@ -258,7 +260,7 @@ impl Weather {
             let is_it = |[a, b]: &Route| a.machine == from.machine && b.machine == to.machine;
             let mut line = self.site.plan.line;
             for fault in self.active.borrow().iter() {
-                if let Fault::Lines(routes, fault) = &**fault
+                if let ActiveFault::Lines(routes, fault) = &**fault
                     && routes.iter().any(is_it)
                 {
                     line = fault.applied_to(line);
@@ -285,7 +287,7 @@ impl Weather {
     }
 }
 
-impl Drop for Frozen<'_> {
+impl Drop for FrozenWeather<'_> {
     fn drop(&mut self) {
         self.0.is_frozen.set(false);
     }
@@ -308,7 +310,7 @@ pub(crate) fn listed<T: fmt::Display>(items: impl IntoIterator<Item = T>) -> Str
     items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
 }
 
-impl fmt::Display for Fault {
+impl fmt::Display for ActiveFault {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Stopped(servers, how) => write!(out, "{how:?} of {}", listed(servers)),

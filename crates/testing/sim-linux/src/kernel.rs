@@ -4,11 +4,11 @@ use std::task::Waker;
 use std::time::Duration;
 
 use crate::calls::Stop;
-use crate::cpu::{Processor, Trap, clock};
+use crate::cpu::{GuestProcessor, StopReason, clock};
 use crate::disk::{Disk, PendingSync};
 use crate::machine::Machine;
 use crate::net::{Datagram, Network, StreamEnd};
-use crate::object::{Errno, Objects};
+use crate::object::{Errno, ObjectTable};
 use crate::process::{CallState, Process, Thread, ThreadId};
 use crate::timers::Timers;
 use crate::{Dice, DiskId, ProcessExit};
@@ -29,7 +29,7 @@ pub struct SchedulingOdds {
     pub stall_time: Duration,
 }
 
-pub(crate) enum Event {
+pub(crate) enum TimedEvent {
     WakeThread(ThreadId),
     WakeTask(Waker),
     EndSync { disk: DiskId, generation: u64, sync: PendingSync },
@@ -39,11 +39,11 @@ pub(crate) enum Event {
 
 pub(crate) struct Kernel {
     pub(crate) dice: Dice,
-    pub(crate) timers: Timers<Event>,
+    pub(crate) timers: Timers<TimedEvent>,
     pub(crate) machines: Vec<Machine>,
     pub(crate) disks: Vec<Disk>,
     pub(crate) network: Network,
-    pub(crate) objects: Objects,
+    pub(crate) objects: ObjectTable,
     pub(crate) processes: Vec<Process>,
     pub(crate) threads: Vec<Option<Box<Thread>>>,
     pub(crate) runnable: Vec<ThreadId>,
@@ -53,12 +53,12 @@ pub(crate) struct Kernel {
     scheduling: SchedulingOdds,
     has_woken_task: bool,
     /// Comes last, so that it outlives the guests' mappings.
-    processor: Processor,
+    processor: GuestProcessor,
 }
 
 impl Kernel {
     pub(crate) fn new(dice: Dice, scheduling: SchedulingOdds) -> std::io::Result<Self> {
-        let processor = Processor::claim()?;
+        let processor = GuestProcessor::claim()?;
         clock::set(Duration::ZERO);
         Ok(Self {
             dice,
@@ -66,7 +66,7 @@ impl Kernel {
             machines: Vec::new(),
             disks: Vec::new(),
             network: Network::default(),
-            objects: Objects::default(),
+            objects: ObjectTable::default(),
             processes: Vec::new(),
             threads: Vec::new(),
             runnable: Vec::new(),
@@ -93,18 +93,18 @@ impl Kernel {
         }
     }
 
-    fn handle(&mut self, event: Event) {
+    fn handle(&mut self, event: TimedEvent) {
         match event {
-            Event::WakeThread(thread) => self.wake(thread),
-            Event::WakeTask(task) => self.wake_task(task),
-            Event::EndSync { disk, generation, sync } => {
+            TimedEvent::WakeThread(thread) => self.wake(thread),
+            TimedEvent::WakeTask(task) => self.wake_task(task),
+            TimedEvent::EndSync { disk, generation, sync } => {
                 let disk = &mut self.disks[disk.0];
                 if disk.generation == generation {
                     disk.end_sync(sync);
                 }
             }
-            Event::Deliver(sender) => self.deliver(sender),
-            Event::Datagram(datagram) => self.deliver_datagram(datagram),
+            TimedEvent::Deliver(sender) => self.deliver(sender),
+            TimedEvent::Datagram(datagram) => self.deliver_datagram(datagram),
         }
     }
 
@@ -159,9 +159,11 @@ impl Kernel {
         let image = self.processes[process.0].image.as_mut().expect("its process runs");
         loop {
             match self.processor.run(&mut thread.context) {
-                Trap::Shortcut => break,
-                Trap::SystemCall => break image.shortcuts.add(&image.space, &mut thread.context),
-                Trap::Fault(signal) => {
+                StopReason::Shortcut => break,
+                StopReason::SystemCall => {
+                    break image.shortcuts.add(&image.space, &mut thread.context);
+                }
+                StopReason::Fault(signal) => {
                     let code = image.space.window().read(thread.context.instruction());
                     clock::spend(1);
                     if !thread.context.read_counter(code, clock::now().as_nanos() as u64) {
@@ -183,7 +185,7 @@ impl Kernel {
     }
 
     fn sleep(&mut self, id: ThreadId, until: Option<Duration>) {
-        let timer = until.map(|at| self.timers.set(at, Event::WakeThread(id)));
+        let timer = until.map(|at| self.timers.set(at, TimedEvent::WakeThread(id)));
         let thread = self.thread(id);
         thread.is_blocked = true;
         thread.timer = timer;

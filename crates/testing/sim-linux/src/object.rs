@@ -5,7 +5,7 @@ use std::task::Waker;
 
 use crate::disk::Inode;
 use crate::kernel::Kernel;
-use crate::net::{DatagramSocket, Endpoint, Listener, StreamEnd};
+use crate::net::{DatagramSocket, Listener, SocketPlace, StreamEnd};
 use crate::process::{OutputStream, ThreadId};
 use crate::{DiskId, MachineId};
 
@@ -18,7 +18,7 @@ pub(crate) struct Errno(pub(crate) i32);
 pub(crate) struct ObjectId(usize);
 
 /// An open file description.
-pub(crate) struct Object {
+pub(crate) struct OpenObject {
     pub(crate) kind: ObjectKind,
     pub(crate) machine: MachineId,
     /// The flags of `F_GETFL`.
@@ -26,7 +26,7 @@ pub(crate) struct Object {
     pub(crate) descriptors: u32,
     pub(crate) threads: Vec<ThreadId>,
     pub(crate) tasks: Vec<Waker>,
-    pub(crate) watches: Vec<Watch>,
+    pub(crate) watches: Vec<PollerWatch>,
 }
 
 pub(crate) enum ObjectKind {
@@ -45,7 +45,7 @@ pub(crate) enum ObjectKind {
     /// A stream socket that neither listens nor is connected.
     Unconnected {
         family: i32,
-        bound: Option<Endpoint>,
+        bound: Option<SocketPlace>,
     },
     Listener(Listener),
     Stream(StreamEnd),
@@ -66,30 +66,30 @@ pub(crate) struct OpenFile {
 /// An epoll instance. All its interests are edge-triggered.
 #[derive(Default)]
 pub(crate) struct Poller {
-    pub(crate) interests: BTreeMap<i32, Interest>,
+    pub(crate) interests: BTreeMap<i32, PollerInterest>,
     /// The descriptors whose objects have changed since they were last reported.
     pub(crate) changed: Vec<i32>,
 }
 
 #[derive(Clone, Copy)]
-pub(crate) struct Interest {
+pub(crate) struct PollerInterest {
     pub(crate) object: ObjectId,
     pub(crate) event: libc::epoll_event,
 }
 
 /// An interest, as its object knows it.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Watch {
+pub(crate) struct PollerWatch {
     pub(crate) poller: ObjectId,
     pub(crate) descriptor: i32,
 }
 
 #[derive(Default)]
-pub(crate) struct Objects(Vec<Option<Box<Object>>>);
+pub(crate) struct ObjectTable(Vec<Option<Box<OpenObject>>>);
 
-impl Objects {
+impl ObjectTable {
     pub(crate) fn add(&mut self, machine: MachineId, kind: ObjectKind, flags: i32) -> ObjectId {
-        let object = Object {
+        let object = OpenObject {
             kind,
             machine,
             flags,
@@ -102,21 +102,21 @@ impl Objects {
         ObjectId(self.0.len() - 1)
     }
 
-    pub(crate) fn get(&mut self, id: ObjectId) -> Option<&mut Object> {
+    pub(crate) fn get(&mut self, id: ObjectId) -> Option<&mut OpenObject> {
         self.0[id.0].as_deref_mut()
     }
 }
 
-impl std::ops::Index<ObjectId> for Objects {
-    type Output = Object;
+impl std::ops::Index<ObjectId> for ObjectTable {
+    type Output = OpenObject;
 
-    fn index(&self, id: ObjectId) -> &Object {
+    fn index(&self, id: ObjectId) -> &OpenObject {
         self.0[id.0].as_deref().expect("a descriptor keeps its object open")
     }
 }
 
-impl std::ops::IndexMut<ObjectId> for Objects {
-    fn index_mut(&mut self, id: ObjectId) -> &mut Object {
+impl std::ops::IndexMut<ObjectId> for ObjectTable {
+    fn index_mut(&mut self, id: ObjectId) -> &mut OpenObject {
         self.get(id).expect("a descriptor keeps its object open")
     }
 }
@@ -128,7 +128,7 @@ impl Kernel {
         let threads = std::mem::take(&mut object.threads);
         let tasks = std::mem::take(&mut object.tasks);
         for at in 0..object.watches.len() {
-            let Watch { poller, descriptor } = self.objects[id].watches[at];
+            let PollerWatch { poller, descriptor } = self.objects[id].watches[at];
             let Some(ObjectKind::Poller(it)) = self.objects.get(poller).map(|it| &mut it.kind)
             else {
                 continue;

@@ -5,7 +5,7 @@ use std::io;
 use std::task::Waker;
 use std::time::Duration;
 
-use crate::cpu::{self, AddressSpace, Context, Shortcuts, WINDOWS};
+use crate::cpu::{self, AddressSpace, CallShortcuts, ThreadContext, WINDOWS};
 use crate::kernel::Kernel;
 use crate::object::{ObjectId, ObjectKind};
 use crate::timers::TimerKey;
@@ -51,7 +51,7 @@ pub(crate) struct Process {
     pub(crate) machine: MachineId,
     command: GuestCommand,
     /// `None` after its end.
-    pub(crate) image: Option<Image>,
+    pub(crate) image: Option<ProcessImage>,
     pub(crate) exit: Option<ProcessExit>,
     pub(crate) is_paused: bool,
     /// The threads that would run without the pause.
@@ -64,9 +64,9 @@ pub(crate) struct Process {
 }
 
 /// The parts of a process that `execve` replaces.
-pub(crate) struct Image {
+pub(crate) struct ProcessImage {
     pub(crate) space: AddressSpace,
-    pub(crate) shortcuts: Shortcuts,
+    pub(crate) shortcuts: CallShortcuts,
     pub(crate) threads: Vec<ThreadId>,
     pub(crate) descriptors: Vec<Option<ObjectId>>,
     /// The threads that wait, oldest first.
@@ -86,7 +86,7 @@ pub(crate) type SignalAction = [u64; 4];
 
 pub(crate) struct Thread {
     pub(crate) process: ProcessId,
-    pub(crate) context: Context,
+    pub(crate) context: ThreadContext,
     /// The system call that has not returned yet. It runs again each time that the thread wakes.
     pub(crate) call: Option<CallState>,
     pub(crate) is_blocked: bool,
@@ -132,7 +132,7 @@ impl Kernel {
         let is_free = |number: &u64| images().all(|image| image.space.number() != *number);
         let number = (0..WINDOWS).find(is_free).ok_or(io::Error::other("too many processes"))?;
         let mut space = AddressSpace::new(number);
-        let shortcuts = Shortcuts::new(&mut space);
+        let shortcuts = CallShortcuts::new(&mut space);
 
         let Process { machine, command, .. } = &self.processes[id.0];
         let arguments = [&[PROGRAM_PATH.to_owned()], &command.arguments[..]].concat();
@@ -148,7 +148,7 @@ impl Kernel {
             ObjectKind::Output(OutputStream::Error),
         ];
         let descriptors = standard.map(|kind| Some(self.objects.add(*machine, kind, libc::O_RDWR)));
-        self.processes[id.0].image = Some(Image {
+        self.processes[id.0].image = Some(ProcessImage {
             space,
             shortcuts,
             threads: Vec::new(),
@@ -161,7 +161,7 @@ impl Kernel {
         Ok(())
     }
 
-    pub(crate) fn image(&mut self, id: ProcessId) -> &mut Image {
+    pub(crate) fn image(&mut self, id: ProcessId) -> &mut ProcessImage {
         self.processes[id.0].image.as_mut().expect("a process with a thread has an image")
     }
 
@@ -169,7 +169,7 @@ impl Kernel {
         self.threads[id.0].as_mut().expect("the thread runs")
     }
 
-    pub(crate) fn add_thread(&mut self, process: ProcessId, context: Context) -> ThreadId {
+    pub(crate) fn add_thread(&mut self, process: ProcessId, context: ThreadContext) -> ThreadId {
         let id = ThreadId(self.threads.len());
         let thread =
             Thread { process, context, call: None, is_blocked: false, timer: None, end_futex: 0 };
@@ -234,7 +234,7 @@ impl Kernel {
                 let stack = bottom + HANDLER_STACK_BYTES - 8;
                 image.space.window().write(stack, restorer);
                 let first = image.threads[0];
-                let mut context = Context::at(handler, stack);
+                let mut context = ThreadContext::at(handler, stack);
                 context.set_arguments([signal as u64, bottom, bottom]);
                 context.set_storage(self.thread(first).context.storage());
                 self.add_thread(id, context);

@@ -17,9 +17,9 @@ use futures::task::LocalSpawnExt as _;
 
 use crate::cpu::clock;
 use crate::disk::Disk;
-use crate::kernel::{Event, Kernel};
+use crate::kernel::{Kernel, TimedEvent};
 use crate::machine::Machine;
-use crate::net::{Route, StreamEnd};
+use crate::net::{LineRoute, StreamEnd};
 use crate::object::{Errno, ObjectId, ObjectKind};
 use crate::timers::TimerKey;
 use crate::{
@@ -100,7 +100,7 @@ impl World {
             if self.now() >= until {
                 return Poll::Ready(());
             }
-            let event = Event::WakeTask(context.waker().clone());
+            let event = TimedEvent::WakeTask(context.waker().clone());
             let key = self.kernel().timers.set(until, event);
             alarm = Alarm(self, Some(key));
             Poll::Pending
@@ -177,7 +177,7 @@ impl World {
 
     /// Sets one direction of a path. The default is [`NetworkLine::LOCAL`].
     pub fn set_line(&self, from: MachineId, to: MachineId, line: NetworkLine) {
-        self.kernel().network.set_line(Route { from, to }, line);
+        self.kernel().network.set_line(LineRoute { from, to }, line);
     }
 
     /// Opens a TCP connection from `machine` for a task.

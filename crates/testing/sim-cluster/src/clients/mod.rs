@@ -15,7 +15,7 @@ use serde_json::Value;
 
 pub(crate) use self::objects::LARGE_BYTES;
 use crate::http::{NoResponse, Request, Response, Slowness};
-use crate::ledger::{Kind, Ledger, Moment};
+use crate::ledger::{Ledger, Moment, RegisterKind};
 use crate::site::{Server, Site};
 use crate::{Checked, Finding};
 
@@ -179,7 +179,7 @@ impl Clients {
     }
 
     /// The key for which the clients of a kind compete now.
-    fn contested_key(&self, kind: Kind) -> String {
+    fn contested_key(&self, kind: RegisterKind) -> String {
         let number = &mut self.contested.borrow_mut()[kind as usize];
         let history = self.ledger.history(kind, &format!("contested-{number}"));
         let unknown = history.iter().filter(|event| !event.is_certain).count();
@@ -190,7 +190,7 @@ impl Clients {
     }
 
     /// The value that a key has most likely.
-    fn likely_value(&self, kind: Kind, key: &str) -> Option<Content> {
+    fn likely_value(&self, kind: RegisterKind, key: &str) -> Option<Content> {
         self.ledger.history(kind, key).into_iter().rev().find_map(|event| match event.what {
             What::Put(it) | What::PutNew(it) | What::Replace(_, it) | What::Saw(Some(it)) => {
                 Some(it)
@@ -200,7 +200,7 @@ impl Clients {
     }
 
     /// Enters a write into the ledger. A refusal proves that its condition did not hold.
-    fn record(&self, kind: Kind, key: &str, began: Moment, write: What, answer: &Answer) {
+    fn record(&self, kind: RegisterKind, key: &str, began: Moment, write: What, answer: &Answer) {
         match (answer, write) {
             (Answer::Success(_), write) => self.ledger.done(kind, key, began, write),
             (Answer::Unknown(_), write) => self.ledger.unknown(kind, key, began, write),

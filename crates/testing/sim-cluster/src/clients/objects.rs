@@ -8,7 +8,7 @@ use registers::{Content, What};
 
 use super::{Answer, Clients, Served};
 use crate::http::{Request, Response, Slowness, elements};
-use crate::ledger::Kind;
+use crate::ledger::RegisterKind;
 use crate::site::Server;
 use crate::{Checked, Finding};
 
@@ -80,7 +80,7 @@ impl Clients {
         {
             self.objects.tags.borrow_mut().insert(*it, tag.to_owned());
         }
-        self.record(Kind::Object, key, began, write, &answer);
+        self.record(RegisterKind::Object, key, began, write, &answer);
         Ok(answer)
     }
 
@@ -132,10 +132,10 @@ impl Clients {
         match &answer {
             Answer::Success(response) => {
                 let content = verified(key, response)?;
-                self.ledger.done(Kind::Object, key, began, What::Saw(Some(content)));
+                self.ledger.done(RegisterKind::Object, key, began, What::Saw(Some(content)));
             }
             Answer::Refusal(_) => {
-                self.ledger.done(Kind::Object, key, began, What::Saw(None));
+                self.ledger.done(RegisterKind::Object, key, began, What::Saw(None));
                 return Ok(Ok(()));
             }
             Answer::Failure(_) | Answer::Unknown(_) => {}
@@ -151,8 +151,10 @@ impl Clients {
         let newest = small().rev().take(SAMPLE);
         let others = (0..SAMPLE).filter_map(|_| self.site.dice.pick(small()));
         let keys = newest.chain(others).map(|(key, _)| key.clone());
-        keys.filter(|key| self.ledger.history(Kind::Object, key).len() < super::EVENTS_PER_KEY)
-            .collect()
+        keys.filter(|key| {
+            self.ledger.history(RegisterKind::Object, key).len() < super::EVENTS_PER_KEY
+        })
+        .collect()
     }
 
     /// After a restore, no object is known to exist.
@@ -161,9 +163,9 @@ impl Clients {
     }
 
     pub(super) async fn use_contested_object(&self, server: &Server) -> Checked {
-        let key = self.contested_key(Kind::Object);
+        let key = self.contested_key(RegisterKind::Object);
         let new = self.any_content();
-        let old = self.likely_value(Kind::Object, &key);
+        let old = self.likely_value(RegisterKind::Object, &key);
         let tag = old.and_then(|old| self.objects.tags.borrow().get(&old).cloned());
         let (request, write) = match (self.site.dice.index(8), old.zip(tag)) {
             (0, _) => (put(&key, new).header("if-none-match", "*"), What::PutNew(new)),
@@ -256,7 +258,7 @@ impl Clients {
         };
         let sizes = elements(&page, "Size").filter_map(|size| size.parse().ok().map(Content));
         let listing = elements(&page, "Key").map(str::to_owned).zip(sizes).collect();
-        self.ledger.listed(Kind::Object, began, &listing);
+        self.ledger.listed(RegisterKind::Object, began, &listing);
         for key in listing.keys() {
             if let Err(why) = self.get(server, key, Slowness::default()).await? {
                 return Ok(Err(why));

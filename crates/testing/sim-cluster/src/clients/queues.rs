@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{Answer, Clients, Served};
 use crate::Checked;
-use crate::ledger::Kind;
+use crate::ledger::RegisterKind;
 use crate::site::Server;
 
 const QUEUE: &str = "queue";
@@ -41,7 +41,7 @@ impl Clients {
         let content = Content(self.ledger.serial());
         let began = self.ledger.now();
         let answer = self.sqs(server, "SendMessage", json!({"MessageBody": name(content)})).await?;
-        self.record(Kind::Message, &name(content), began, What::Put(content), &answer);
+        self.record(RegisterKind::Message, &name(content), began, What::Put(content), &answer);
         Ok(())
     }
 
@@ -56,7 +56,12 @@ impl Clients {
         let delivery = |message: &Value| {
             let body = message["Body"].as_str().and_then(|body| body.parse().ok());
             let content = Content(body.unwrap_or_default());
-            self.ledger.done(Kind::Message, &name(content), began, What::Saw(Some(content)));
+            self.ledger.done(
+                RegisterKind::Message,
+                &name(content),
+                began,
+                What::Saw(Some(content)),
+            );
             Delivery { content, receipt: message["ReceiptHandle"].clone() }
         };
         Ok(Ok(reply["Messages"].as_array().into_iter().flatten().map(delivery).collect()))
@@ -70,7 +75,13 @@ impl Clients {
                 let began = self.ledger.now();
                 let answer =
                     self.sqs(server, "DeleteMessage", json!({"ReceiptHandle": receipt})).await?;
-                self.record(Kind::Message, &name(content), began, What::Delete(None), &answer);
+                self.record(
+                    RegisterKind::Message,
+                    &name(content),
+                    began,
+                    What::Delete(None),
+                    &answer,
+                );
             }
         }
         Ok(())
@@ -100,7 +111,7 @@ impl Clients {
         }
         // A clock that was ahead has hidden its messages for that much longer, so their fate is unknown.
         if !(are_some_hidden && self.site.had_wrong_clock.get()) {
-            self.ledger.listed(Kind::Message, began, &messages);
+            self.ledger.listed(RegisterKind::Message, began, &messages);
         }
         Ok(Ok(()))
     }

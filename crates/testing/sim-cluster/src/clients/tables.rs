@@ -9,7 +9,7 @@ use registers::{Content, What};
 use serde_json::{Value, json};
 
 use super::{Answer, Clients, Served};
-use crate::ledger::Kind;
+use crate::ledger::RegisterKind;
 use crate::site::Server;
 use crate::{Checked, Finding};
 
@@ -100,7 +100,7 @@ impl Clients {
         let began = self.ledger.now();
         let answer =
             self.dynamodb(server, operation, input, &["ConditionalCheckFailedException"]).await?;
-        self.record(Kind::Item, name, began, write, &answer);
+        self.record(RegisterKind::Item, name, began, write, &answer);
         Ok(answer.success().map(drop))
     }
 
@@ -110,19 +110,24 @@ impl Clients {
     }
 
     pub(crate) async fn get_item(&self, server: &Server) -> Checked<Served> {
-        let name = self.contested_key(Kind::Item);
+        let name = self.contested_key(RegisterKind::Item);
         let began = self.ledger.now();
         let input = json!({"TableName": TABLE, "Key": key(&name), "ConsistentRead": true});
         let response = self.dynamodb(server, "GetItem", input, &[]).await?.success();
         Ok(response.map(|it| {
-            self.ledger.done(Kind::Item, &name, began, What::Saw(content_of(&it.json()["Item"])))
+            self.ledger.done(
+                RegisterKind::Item,
+                &name,
+                began,
+                What::Saw(content_of(&it.json()["Item"])),
+            )
         }))
     }
 
     pub(super) async fn use_contested_item(&self, server: &Server) -> Checked {
-        let name = self.contested_key(Kind::Item);
+        let name = self.contested_key(RegisterKind::Item);
         let new = Content(self.ledger.serial());
-        let write = match (self.site.dice.index(8), self.likely_value(Kind::Item, &name)) {
+        let write = match (self.site.dice.index(8), self.likely_value(RegisterKind::Item, &name)) {
             (0, _) => What::PutNew(new),
             (1 | 2, Some(old)) => What::Replace(old, new),
             (1..=3, _) => What::Put(new),
@@ -159,7 +164,7 @@ impl Clients {
         self.tables.transfers.borrow_mut().insert(receipt.clone(), Transfer { from, to, amount });
         let began = self.ledger.now();
         let answer = self.dynamodb(server, "TransactWriteItems", input, &[]).await?;
-        self.record(Kind::Item, &receipt, began, What::Put(Content(serial)), &answer);
+        self.record(RegisterKind::Item, &receipt, began, What::Put(Content(serial)), &answer);
         Ok(())
     }
 
@@ -193,7 +198,7 @@ impl Clients {
         let balances: Vec<i64> = (0..ACCOUNTS)
             .map(|number| items.remove(&account(number)).map_or(0, |it| it.0 as i64))
             .collect();
-        self.ledger.listed(Kind::Item, began, &items);
+        self.ledger.listed(RegisterKind::Item, began, &items);
 
         let mut expected = vec![0; ACCOUNTS];
         for (_, transfer) in

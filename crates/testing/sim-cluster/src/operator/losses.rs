@@ -7,19 +7,19 @@ use std::time::Duration;
 
 use super::{Operator, Removal};
 use crate::Checked;
-use crate::service::{self, Demand};
-use crate::site::{Drive, Outage, Server, Stop};
+use crate::service::{self, ServiceDemand};
+use crate::site::{Drive, Outage, Server, StopKind};
 use crate::weather::listed;
 
 /// Health must know of a fault that has lasted this long.
 const NOTICE_TIME: Duration = Duration::from_secs(5);
 const ABSENCE_MAX: Duration = Duration::from_secs(8);
 
-enum Loss {
+enum PermittedLoss {
     Drives(Vec<Rc<Drive>>),
     Machines(Vec<(Rc<Server>, Outage)>),
     /// After `ok-to-stop`.
-    Stop(Rc<Server>, Outage),
+    Stopped(Rc<Server>, Outage),
 }
 
 impl Operator<'_> {
@@ -34,20 +34,23 @@ impl Operator<'_> {
     }
 
     /// Asks whether something may be lost, and takes it. Returns `None` if the answer is no.
-    async fn take(&self, ask: impl AsyncFnOnce() -> Option<Loss>) -> Checked<Option<Loss>> {
+    async fn take(
+        &self,
+        ask: impl AsyncFnOnce() -> Option<PermittedLoss>,
+    ) -> Checked<Option<PermittedLoss>> {
         let _frozen = self.weather.freeze(NOTICE_TIME).await;
         if !self.weather.is_clear_cut() || self.rotten.borrow().is_some() {
             return Ok(None);
         }
         let loss = ask().await;
         let demand = match loss {
-            None => Demand::Ready,
-            Some(_) if self.weather.is_calm() => Demand::All,
-            Some(_) => Demand::Any,
+            None => ServiceDemand::Ready,
+            Some(_) if self.weather.is_calm() => ServiceDemand::All,
+            Some(_) => ServiceDemand::Any,
         };
         if loss.is_some() {
             self.site.timeline.count(match demand {
-                Demand::All => "a loss is permitted",
+                ServiceDemand::All => "a loss is permitted",
                 _ => "a loss is permitted during a fault",
             });
         }
@@ -55,16 +58,16 @@ impl Operator<'_> {
         Ok(loss)
     }
 
-    async fn stop_if_permitted(&self, server: &Rc<Server>) -> Option<Loss> {
+    async fn stop_if_permitted(&self, server: &Rc<Server>) -> Option<PermittedLoss> {
         if !self.run(server, "node ok-to-stop").await.is_success {
             return None;
         }
-        let outage = server.stop(self.site, Stop::Terminate);
+        let outage = server.stop(self.site, StopKind::Terminate);
         server.stopped(self.site).await;
-        Some(Loss::Stop(server.clone(), outage))
+        Some(PermittedLoss::Stopped(server.clone(), outage))
     }
 
-    async fn take_what_health_permits(&self) -> Option<Loss> {
+    async fn take_what_health_permits(&self) -> Option<PermittedLoss> {
         let site = self.site;
         let asked = site.running_server();
         let health = asked.ask(site, "/health").await;
@@ -81,7 +84,7 @@ impl Operator<'_> {
             let drives = self.some_of(site.drives(), count);
             site.timeline.step(format_args!("{permit}: unplugging {}", listed(&drives)));
             drives.iter().for_each(|drive| drive.unplug(site));
-            return Some(Loss::Drives(drives));
+            return Some(PermittedLoss::Drives(drives));
         }
         let mut servers = site.servers();
         if kind == "zones" {
@@ -91,8 +94,8 @@ impl Operator<'_> {
             servers = self.some_of(servers, count);
         }
         site.timeline.step(format_args!("{permit}: switching off {}", listed(&servers)));
-        let stop = |server: Rc<Server>| (server.clone(), server.stop(site, Stop::PowerCut));
-        Some(Loss::Machines(servers.into_iter().map(stop).collect()))
+        let stop = |server: Rc<Server>| (server.clone(), server.stop(site, StopKind::PowerCut));
+        Some(PermittedLoss::Machines(servers.into_iter().map(stop).collect()))
     }
 
     fn some_of<T>(&self, mut items: Vec<T>, count: u64) -> Vec<T> {
@@ -113,16 +116,16 @@ impl Operator<'_> {
         site.sleep_up_to(ABSENCE_MAX).await;
         match loss {
             None => {}
-            Some(Loss::Stop(server, outage)) => {
+            Some(PermittedLoss::Stopped(server, outage)) => {
                 site.timeline.step(format_args!("{server} starts"));
                 server.end_outage(site, outage);
             }
-            Some(Loss::Drives(drives)) => {
+            Some(PermittedLoss::Drives(drives)) => {
                 for drive in drives {
                     self.settle_drive(drive).await?;
                 }
             }
-            Some(Loss::Machines(servers)) => {
+            Some(PermittedLoss::Machines(servers)) => {
                 for (server, outage) in servers {
                     self.settle_machine(server, outage).await?;
                 }
@@ -240,10 +243,10 @@ impl Operator<'_> {
         };
         // Clients of a cluster that tolerates no stop wait during the restart.
         let outage = if site.plan.drives.iter().filter(|drives| **drives > 0).count() < 3 {
-            server.stop(site, Stop::Terminate)
+            server.stop(site, StopKind::Terminate)
         } else {
             match self.take(async || self.stop_if_permitted(&server).await).await? {
-                Some(Loss::Stop(_, outage)) => outage,
+                Some(PermittedLoss::Stopped(_, outage)) => outage,
                 _ => return Ok(()),
             }
         };
@@ -268,7 +271,7 @@ impl Operator<'_> {
             };
             if server.drives().iter().any(is_suspect) {
                 site.timeline.step(format_args!("{server} has a suspect drive, and restarts"));
-                let outage = server.stop(site, Stop::Terminate);
+                let outage = server.stop(site, StopKind::Terminate);
                 server.stopped(site).await;
                 server.end_outage(site, outage);
             }

@@ -23,7 +23,7 @@ pub(crate) struct Operator<'a> {
     site: &'a Rc<Site>,
     weather: &'a Weather,
     clients: &'a Clients,
-    backup: RefCell<Option<restores::Backup>>,
+    backup: RefCell<Option<restores::SavedBackup>>,
     /// A drive with damage that the product cannot know of yet. No loss is safe then, whatever health says.
     rotten: RefCell<Option<Rc<Drive>>>,
     is_finalized: Cell<bool>,

@@ -9,11 +9,11 @@ use super::Operator;
 use crate::Checked;
 use crate::clients::ClientState;
 use crate::ledger::Moment;
-use crate::site::Stop;
+use crate::site::StopKind;
 
 const FILE: &str = "/backups/restored";
 
-pub(super) struct Backup {
+pub(super) struct SavedBackup {
     bytes: Vec<u8>,
     made: Range<Moment>,
     is_finalized: bool,
@@ -40,11 +40,15 @@ impl Operator<'_> {
         if self.run(&server, &format!("meta backup {file}")).await.is_success {
             let bytes = self.site.world.read_file(server.machine, &file).unwrap_or_default();
             let is_finalized = self.is_finalized.get();
-            self.backup.replace(Some(Backup { bytes, made: began..ledger.now(), is_finalized }));
+            self.backup.replace(Some(SavedBackup {
+                bytes,
+                made: began..ledger.now(),
+                is_finalized,
+            }));
         }
     }
 
-    async fn restore(&self, backup: Backup) -> Checked {
+    async fn restore(&self, backup: SavedBackup) -> Checked {
         let site = self.site;
         // The command writes replicas to the drives, so the operator waits until they work.
         let frozen = loop {
@@ -58,7 +62,7 @@ impl Operator<'_> {
         site.timeline.step("the clients and all machines stop for a restore");
         self.clients.set_state(ClientState::Waiting).await;
         let servers = site.servers();
-        let outages: Vec<_> = servers.iter().map(|it| it.stop(site, Stop::Terminate)).collect();
+        let outages: Vec<_> = servers.iter().map(|it| it.stop(site, StopKind::Terminate)).collect();
         join_all(servers.iter().map(|server| server.stopped(site))).await;
 
         let first =

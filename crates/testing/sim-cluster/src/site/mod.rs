@@ -12,23 +12,23 @@ use futures::channel::mpsc::UnboundedSender;
 use sim_linux::{Dice, MachineId, World};
 
 pub(crate) use drive::Drive;
-pub(crate) use server::{CommandOutput, Outage, Server, Stop};
+pub(crate) use server::{CommandOutput, Outage, Server, StopKind};
 
 use crate::Finding;
-use crate::cli::Programs;
-use crate::plan::Plan;
+use crate::cli::ProgramFiles;
+use crate::plan::ClusterPlan;
 use crate::timeline::Timeline;
 
 /// What all parties of a run share.
 pub(crate) struct Site {
     pub(crate) world: World,
     pub(crate) dice: Dice,
-    pub(crate) plan: Plan,
+    pub(crate) plan: ClusterPlan,
     pub(crate) timeline: Timeline,
     /// The machine of the clients, which no fault reaches.
     pub(crate) office: MachineId,
     pub(crate) had_wrong_clock: Cell<bool>,
-    programs: Programs,
+    programs: ProgramFiles,
     /// All that have ever existed.
     servers: RefCell<Vec<Rc<Server>>>,
     /// Ends the run from a task that has no caller.
@@ -40,10 +40,10 @@ impl Site {
         world: World,
         dice: Dice,
         timeline: Timeline,
-        programs: Programs,
+        programs: ProgramFiles,
         findings: UnboundedSender<Finding>,
     ) -> Rc<Self> {
-        let plan = Plan::draw(&dice);
+        let plan = ClusterPlan::draw(&dice);
         let office =
             world.add_machine(Ipv4Addr::new(10, 0, 1, 1), 1, world.add_disk(plan.draw_disk(&dice)));
         let had_wrong_clock = Cell::new(false);

@@ -39,12 +39,12 @@ pub(crate) struct Server {
     slots: Cell<usize>,
     process: Cell<Option<ProcessId>>,
     /// The server runs while this is empty.
-    outages: RefCell<Vec<Stop>>,
+    outages: RefCell<Vec<StopKind>>,
 }
 
 /// A way to stop a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Stop {
+pub(crate) enum StopKind {
     Terminate,
     Kill,
     PowerCut,
@@ -52,7 +52,7 @@ pub(crate) enum Stop {
 
 /// Keeps a server stopped until it is passed to [`Server::end_outage`].
 #[must_use]
-pub(crate) struct Outage(Stop);
+pub(crate) struct Outage(StopKind);
 
 pub(crate) struct CommandOutput {
     pub(crate) is_success: bool,
@@ -219,7 +219,7 @@ impl Server {
     /// Switches the machine off for good.
     pub(crate) fn scrap(&self, site: &Site) {
         self.is_in_service.set(false);
-        let _never_ends = self.stop(site, Stop::PowerCut);
+        let _never_ends = self.stop(site, StopKind::PowerCut);
     }
 
     pub(crate) fn is_running(&self) -> bool {
@@ -227,19 +227,19 @@ impl Server {
     }
 
     pub(crate) fn has_power(&self) -> bool {
-        !self.outages.borrow().contains(&Stop::PowerCut)
+        !self.outages.borrow().contains(&StopKind::PowerCut)
     }
 
     pub(crate) fn signal(&self, site: &Site, signal: i32) {
         self.process.get().into_iter().for_each(|process| site.world.signal(process, signal));
     }
 
-    pub(crate) fn stop(&self, site: &Site, how: Stop) -> Outage {
+    pub(crate) fn stop(&self, site: &Site, how: StopKind) -> Outage {
         self.outages.borrow_mut().push(how);
         match how {
-            Stop::Terminate => self.signal(site, libc::SIGTERM),
-            Stop::Kill => self.signal(site, libc::SIGKILL),
-            Stop::PowerCut => site.world.cut_power(self.machine),
+            StopKind::Terminate => self.signal(site, libc::SIGTERM),
+            StopKind::Kill => self.signal(site, libc::SIGKILL),
+            StopKind::PowerCut => site.world.cut_power(self.machine),
         }
         Outage(how)
     }

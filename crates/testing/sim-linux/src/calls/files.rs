@@ -5,7 +5,7 @@ use std::ops::Bound;
 use super::{Call, Reply, Stop, USER, fail};
 use crate::cpu::{Plain as _, clock};
 use crate::disk::{Disk, Inode, NodeKind};
-use crate::kernel::Event;
+use crate::kernel::TimedEvent;
 use crate::object::{Errno, ObjectId, ObjectKind, OpenFile};
 use crate::{DiskFault, DiskId};
 
@@ -154,7 +154,7 @@ impl Call<'_> {
         }
         let disk = &mut self.kernel.disks[file.disk.0];
         let (end, sync) = disk.begin_sync(file.inode, clock::now(), &self.kernel.dice)?;
-        let event = Event::EndSync { disk: file.disk, generation: disk.generation, sync };
+        let event = TimedEvent::EndSync { disk: file.disk, generation: disk.generation, sync };
         self.kernel.timers.set(end, event);
         self.state().deadline = Some(end);
         Err(Stop::Blocked)

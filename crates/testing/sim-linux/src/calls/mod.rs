@@ -12,10 +12,10 @@ mod threads;
 use std::time::Duration;
 
 use crate::MachineId;
-use crate::cpu::{Window, clock};
+use crate::cpu::{GuestMemory, clock};
 use crate::kernel::Kernel;
 use crate::object::{Errno, ObjectId, ObjectKind};
-use crate::process::{CallState, Image, ProcessId, ThreadId};
+use crate::process::{CallState, ProcessId, ProcessImage, ThreadId};
 
 /// The user and the group of all guests and files.
 const USER: u32 = 1000;
@@ -49,7 +49,7 @@ struct Call<'a> {
     thread: ThreadId,
     process: ProcessId,
     machine: MachineId,
-    memory: Window,
+    memory: GuestMemory,
 }
 
 impl Kernel {
@@ -186,7 +186,7 @@ impl Call<'_> {
         }
     }
 
-    fn image(&mut self) -> &mut Image {
+    fn image(&mut self) -> &mut ProcessImage {
         self.kernel.image(self.process)
     }
 

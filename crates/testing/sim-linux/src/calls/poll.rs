@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{Call, Reply, Stop, fail};
-use crate::object::{Errno, Interest, ObjectId, ObjectKind, Poller, Watch};
+use crate::object::{Errno, ObjectId, ObjectKind, Poller, PollerInterest, PollerWatch};
 
 const ALWAYS_REPORTED: i32 = libc::EPOLLERR | libc::EPOLLHUP;
 
@@ -29,7 +29,7 @@ impl Call<'_> {
     ) -> Reply {
         let poller = self.object(poller)?;
         let object = self.object(descriptor as u64)?;
-        let watch = Watch { poller, descriptor };
+        let watch = PollerWatch { poller, descriptor };
         self.kernel.objects[object].watches.retain(|other| *other != watch);
         if operation == libc::EPOLL_CTL_DEL {
             let removed = self.poller(poller)?.interests.remove(&descriptor);
@@ -37,7 +37,7 @@ impl Call<'_> {
         }
         let event: libc::epoll_event = self.memory.read(event);
         assert!(event.events as i32 & libc::EPOLLET != 0, "level-triggered epoll has no model");
-        self.poller(poller)?.interests.insert(descriptor, Interest { object, event });
+        self.poller(poller)?.interests.insert(descriptor, PollerInterest { object, event });
         self.kernel.objects[object].watches.push(watch);
         self.kernel.notify(object);
         Ok(0)
@@ -49,7 +49,8 @@ impl Call<'_> {
         while count < u64::from(most as u32) {
             let state = self.poller(poller)?;
             let Some(descriptor) = state.changed.pop() else { break };
-            let Some(Interest { object, mut event }) = state.interests.get(&descriptor).copied()
+            let Some(PollerInterest { object, mut event }) =
+                state.interests.get(&descriptor).copied()
             else {
                 continue;
             };

@@ -7,7 +7,7 @@ use super::{Call, HERE, Reply, Stop, USER, fail};
 use crate::cpu::Plain as _;
 use crate::disk::NodeKind;
 use crate::machine::DiskPath;
-use crate::net::{DatagramSocket, Endpoint, Listener};
+use crate::net::{DatagramSocket, Listener, SocketPlace};
 use crate::object::{Errno, ObjectId, ObjectKind};
 
 const BUFFER_BYTES: i32 = 16 << 20;
@@ -86,11 +86,11 @@ impl Call<'_> {
                 let path = self.file_address(address)?;
                 match self.create(&path, NodeKind::Socket, 0o777) {
                     Err(Stop::Failed(Errno(libc::EEXIST))) => return fail(libc::EADDRINUSE),
-                    created => Endpoint::File(path.disk, created?),
+                    created => SocketPlace::File(path.disk, created?),
                 }
             }
-            ObjectKind::Unconnected { .. } => Endpoint::Tcp(self.machine, self.port_of(address)),
-            ObjectKind::Datagram(_) => Endpoint::Udp(self.machine, self.port_of(address)),
+            ObjectKind::Unconnected { .. } => SocketPlace::Tcp(self.machine, self.port_of(address)),
+            ObjectKind::Datagram(_) => SocketPlace::Udp(self.machine, self.port_of(address)),
             _ => return fail(libc::EINVAL),
         };
         if *self.kernel.network.bound.entry(endpoint).or_insert(id) != id {
@@ -141,7 +141,7 @@ impl Call<'_> {
         match &mut self.kernel.objects[id].kind {
             ObjectKind::Unconnected { family: libc::AF_UNIX, .. } => {
                 let path = self.file_address(address)?;
-                let endpoint = Endpoint::File(path.disk, self.find(&path)?);
+                let endpoint = SocketPlace::File(path.disk, self.find(&path)?);
                 let accepted = self.kernel.queue_call(endpoint).ok_or(Errno(libc::ECONNREFUSED))?;
                 self.kernel.connect_pair([id, accepted]);
                 Ok(0)
@@ -200,8 +200,8 @@ impl Call<'_> {
             _ => return fail(libc::ENOTSOCK),
         };
         let port = match endpoint {
-            Some(Endpoint::Tcp(_, port) | Endpoint::Udp(_, port)) => port,
-            Some(Endpoint::File(..)) | None => 0,
+            Some(SocketPlace::Tcp(_, port) | SocketPlace::Udp(_, port)) => port,
+            Some(SocketPlace::File(..)) | None => 0,
         };
         let address = SocketAddrV4::new(self.kernel.machines[self.machine.0].address, port);
         self.write_address(address, place, len_place)
@@ -260,7 +260,7 @@ impl Call<'_> {
         let ObjectKind::Datagram(socket) = &self.kernel.objects[id].kind else {
             return self.write(descriptor, buffers, None);
         };
-        let Some(Endpoint::Udp(_, port)) = socket.endpoint else { return fail(libc::EINVAL) };
+        let Some(SocketPlace::Udp(_, port)) = socket.endpoint else { return fail(libc::EINVAL) };
         let to = match message.msg_name as u64 {
             0 => socket.peer.ok_or(Errno(libc::EDESTADDRREQ))?,
             name => self.internet_address(name),

@@ -7,7 +7,7 @@ use libc::{Elf64_Ehdr, Elf64_Phdr};
 
 use super::clock::map_vdso;
 use super::memory::{AddressSpace, PAGE_BYTES};
-use super::switch::Context;
+use super::switch::ThreadContext;
 
 const DYNAMIC_LINKER: &str = "/lib64/ld-linux-x86-64.so.2";
 const STACK_BYTES: u64 = 8 << 20;
@@ -21,7 +21,7 @@ pub(crate) fn load(
     arguments: &[String],
     environment: &[String],
     random: [u8; 16],
-) -> io::Result<Context> {
+) -> io::Result<ThreadContext> {
     let base = map_linker(space)?;
     let window = space.window();
     let header: Elf64_Ehdr = window.read(base);
@@ -59,7 +59,7 @@ pub(crate) fn load(
     for (at, word) in (stack..).step_by(8).zip(words) {
         window.write(at, word);
     }
-    Ok(Context::at(base + header.e_entry, stack))
+    Ok(ThreadContext::at(base + header.e_entry, stack))
 }
 
 #[allow(clippy::disallowed_methods, reason = "this file is no part of the simulation")]

@@ -39,11 +39,11 @@ unsafe impl<T: Plain, const N: usize> Plain for [T; N] {}
 
 /// Reads and writes the memory of one guest, which does not run meanwhile.
 #[derive(Clone, Copy)]
-pub(crate) struct Window {
+pub(crate) struct GuestMemory {
     base: u64,
 }
 
-impl Window {
+impl GuestMemory {
     fn check(self, address: u64, len: u64) {
         let is_inside = address >= self.base && address + len <= self.base + WINDOW_BYTES;
         assert!(is_inside, "a guest has passed the address {address:#x}, which is not its own");
@@ -86,21 +86,21 @@ impl Window {
 /// A window and its mappings. Addresses only rise, and never depend on the real kernel. Dropping it unmaps all.
 pub(crate) struct AddressSpace {
     number: u64,
-    window: Window,
+    window: GuestMemory,
     free_from: u64,
 }
 
 impl AddressSpace {
     pub(crate) fn new(number: u64) -> Self {
         let base = GUESTS.start + number * WINDOW_BYTES;
-        Self { number, window: Window { base }, free_from: base }
+        Self { number, window: GuestMemory { base }, free_from: base }
     }
 
     pub(crate) fn number(&self) -> u64 {
         self.number
     }
 
-    pub(crate) fn window(&self) -> Window {
+    pub(crate) fn window(&self) -> GuestMemory {
         self.window
     }
 

@@ -11,6 +11,6 @@ mod shortcuts;
 mod switch;
 
 pub(crate) use loader::load;
-pub(crate) use memory::{AddressSpace, Plain, WINDOWS, Window};
-pub(crate) use shortcuts::Shortcuts;
-pub(crate) use switch::{Context, Processor, Trap};
+pub(crate) use memory::{AddressSpace, GuestMemory, Plain, WINDOWS};
+pub(crate) use shortcuts::CallShortcuts;
+pub(crate) use switch::{GuestProcessor, StopReason, ThreadContext};

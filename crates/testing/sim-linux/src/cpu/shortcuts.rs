@@ -4,7 +4,7 @@
 //! wrappers. It leads to a stub that enters the host, repeats the comparison and jumps back.
 
 use super::memory::{AddressSpace, PAGE_BYTES};
-use super::switch::{Context, leave_guest_address};
+use super::switch::{ThreadContext, leave_guest_address};
 
 const STUBS_BYTES: u64 = 16 * PAGE_BYTES;
 const SYSCALL_BYTES: u64 = 2;
@@ -16,11 +16,11 @@ const JUMP_BYTES: u64 = 5;
 const CODE: i32 = libc::PROT_READ | libc::PROT_WRITE | libc::PROT_EXEC;
 
 /// The stubs of one guest.
-pub(crate) struct Shortcuts {
+pub(crate) struct CallShortcuts {
     free: std::ops::Range<u64>,
 }
 
-impl Shortcuts {
+impl CallShortcuts {
     /// To be called before the libraries are mapped, so that a jump reaches the stubs.
     pub(crate) fn new(space: &mut AddressSpace) -> Self {
         let start = space.allocate(STUBS_BYTES);
@@ -30,7 +30,7 @@ impl Shortcuts {
 
     /// Rewrites the system call in which `context` has stopped, if it can. This happens at the first call from a place,
     /// so no other thread waits in the bytes that change.
-    pub(crate) fn add(&mut self, space: &AddressSpace, context: &mut Context) {
+    pub(crate) fn add(&mut self, space: &AddressSpace, context: &mut ThreadContext) {
         let window = space.window();
         let next = context.instruction();
         let compare: [u8; COMPARE_BYTES] = window.read(next);

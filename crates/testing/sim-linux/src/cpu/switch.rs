@@ -17,7 +17,7 @@ use libc::{c_int, c_void};
 use super::memory::GUESTS;
 
 /// The context that runs; null while the host does.
-static RUNNING: AtomicPtr<Context> = AtomicPtr::new(std::ptr::null_mut());
+static RUNNING: AtomicPtr<ThreadContext> = AtomicPtr::new(std::ptr::null_mut());
 static HOST_STACK: AtomicU64 = AtomicU64::new(0);
 static HOST_STORAGE: AtomicU64 = AtomicU64::new(0);
 /// Holds the target of the jump into a guest, when no register is free any more.
@@ -28,7 +28,7 @@ static OWNER: Mutex<()> = Mutex::new(());
 /// The registers of a thread that does not run.
 #[repr(C, align(16))]
 #[derive(Clone)]
-pub(crate) struct Context {
+pub(crate) struct ThreadContext {
     /// xmm0 to xmm15, unless `extended` is set.
     vectors: [u128; 16],
     /// In the order of `ucontext_t`.
@@ -43,7 +43,7 @@ pub(crate) struct Context {
 
 /// Why a thread has stopped.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Trap {
+pub(crate) enum StopReason {
     /// A system call, through a shortcut.
     Shortcut,
     /// A system call, through a signal.
@@ -52,7 +52,7 @@ pub(crate) enum Trap {
     Fault(c_int),
 }
 
-impl Context {
+impl ThreadContext {
     pub(crate) fn at(instruction: u64, stack: u64) -> Self {
         let mut context =
             Self { vectors: [0; 16], general: [0; 18], extended: 0, storage: 0, signal: 0 };
@@ -127,11 +127,11 @@ impl Context {
 
 /// The right to run guests on this thread. While it exists, the host must not read the real clock here: that uses the
 /// processor's counter.
-pub(crate) struct Processor {
+pub(crate) struct GuestProcessor {
     _owner: MutexGuard<'static, ()>,
 }
 
-impl Processor {
+impl GuestProcessor {
     /// Waits until no other thread runs guests.
     pub(crate) fn claim() -> io::Result<Self> {
         const HAS_WRFSBASE: u64 = 2;
@@ -149,18 +149,18 @@ impl Processor {
     }
 
     /// Runs a thread until it stops.
-    pub(crate) fn run(&mut self, context: &mut Context) -> Trap {
+    pub(crate) fn run(&mut self, context: &mut ThreadContext) -> StopReason {
         // SAFETY: a context comes from the loader or from an earlier stop, and the kernel drops it with its mappings.
         unsafe { enter_guest(context) };
         match context.signal as c_int {
-            0 => Trap::Shortcut,
-            libc::SIGSYS => Trap::SystemCall,
-            signal => Trap::Fault(signal),
+            0 => StopReason::Shortcut,
+            libc::SIGSYS => StopReason::SystemCall,
+            signal => StopReason::Fault(signal),
         }
     }
 }
 
-impl Drop for Processor {
+impl Drop for GuestProcessor {
     fn drop(&mut self) {
         // SAFETY: this restores the default.
         unsafe { libc::prctl(libc::PR_SET_TSC, libc::PR_TSC_ENABLE) };
@@ -220,12 +220,12 @@ unsafe extern "C" fn on_signal(signal: c_int, _: *mut libc::siginfo_t, frame: *m
 }
 
 const fn place(register: c_int) -> usize {
-    offset_of!(Context, general) + 8 * register as usize
+    offset_of!(ThreadContext, general) + 8 * register as usize
 }
 
 /// Returns when [`continue_host`] runs.
 #[unsafe(naked)]
-unsafe extern "C" fn enter_guest(context: *mut Context) {
+unsafe extern "C" fn enter_guest(context: *mut ThreadContext) {
     naked_asm!(
         ".irp register, rbx, rbp, r12, r13, r14, r15",
         "push \\register",
@@ -275,8 +275,8 @@ unsafe extern "C" fn enter_guest(context: *mut Context) {
         host_storage = sym HOST_STORAGE,
         running = sym RUNNING,
         target = sym TARGET,
-        storage = const offset_of!(Context, storage),
-        extended = const offset_of!(Context, extended),
+        storage = const offset_of!(ThreadContext, storage),
+        extended = const offset_of!(ThreadContext, extended),
         instruction = const place(REG_RIP),
         flags = const place(REG_EFL),
         at_rax = const place(REG_RAX),
@@ -330,8 +330,8 @@ unsafe extern "C" fn leave_guest() -> ! {
         "jmp {continue_host}",
         running = sym RUNNING,
         continue_host = sym continue_host,
-        extended = const offset_of!(Context, extended),
-        signal = const offset_of!(Context, signal),
+        extended = const offset_of!(ThreadContext, extended),
+        signal = const offset_of!(ThreadContext, signal),
         instruction = const place(REG_RIP),
         at_rax = const place(REG_RAX),
         at_rbx = const place(REG_RBX),

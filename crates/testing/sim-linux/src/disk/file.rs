@@ -28,7 +28,7 @@ pub(super) struct File {
 }
 
 /// What a file had when a sync began. Later writes are not part of it.
-pub(super) struct Flush {
+pub(super) struct FileFlush {
     len: u64,
     blocks: BTreeMap<u64, Option<Block>>,
 }
@@ -140,12 +140,12 @@ impl File {
         self.dirty.clear();
     }
 
-    pub(super) fn begin_sync(&self) -> Flush {
+    pub(super) fn begin_sync(&self) -> FileFlush {
         let with_bytes = |number: &u64| (*number, self.current.blocks.get(number).cloned());
-        Flush { len: self.current.len, blocks: self.dirty.iter().map(with_bytes).collect() }
+        FileFlush { len: self.current.len, blocks: self.dirty.iter().map(with_bytes).collect() }
     }
 
-    pub(super) fn end_sync(&mut self, flush: Flush) {
+    pub(super) fn end_sync(&mut self, flush: FileFlush) {
         for (number, block) in flush.blocks {
             let current = self.current.blocks.get(&number);
             if current.map(Rc::as_ptr) == block.as_ref().map(Rc::as_ptr) {

@@ -8,7 +8,7 @@ mod tree;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-pub(crate) use tree::{Inode, NodeKind, PendingSync, Tree};
+pub(crate) use tree::{FileTree, Inode, NodeKind, PendingSync};
 
 use crate::Dice;
 use crate::object::{Errno, ObjectId};
@@ -57,7 +57,7 @@ pub enum DiskFault {
 
 /// The contents of a disk at one moment.
 #[derive(Clone)]
-pub struct DiskImage(Tree);
+pub struct DiskImage(FileTree);
 
 /// A file of a disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,7 +70,7 @@ pub struct FileSummary {
 
 pub(crate) struct Disk {
     pub(crate) model: DiskModel,
-    pub(crate) tree: Tree,
+    pub(crate) tree: FileTree,
     pub(crate) fault: Option<DiskFault>,
     /// Rises when the contents are exchanged. Open files of an earlier generation fail.
     pub(crate) generation: u64,
@@ -87,7 +87,7 @@ impl Disk {
     pub(crate) fn new(model: DiskModel) -> Self {
         Self {
             model,
-            tree: Tree::new(),
+            tree: FileTree::new(),
             fault: None,
             generation: 0,
             ballast_bytes: 0,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::NameOrder;
-use super::file::{File, Flush};
+use super::file::{File, FileFlush};
 use crate::Dice;
 use crate::object::Errno;
 
@@ -35,7 +35,7 @@ pub(crate) struct Node {
 
 /// A name in a directory.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Name {
+pub(crate) struct EntryName {
     pub(crate) directory: Inode,
     pub(crate) text: String,
 }
@@ -44,19 +44,19 @@ pub(crate) struct Name {
 #[derive(Clone)]
 struct NameChange {
     number: u64,
-    edits: Vec<(Name, Option<Inode>)>,
+    edits: Vec<(EntryName, Option<Inode>)>,
 }
 
 /// What a sync will have made durable.
 pub(crate) struct PendingSync {
     inode: Inode,
-    flush: Flush,
+    flush: FileFlush,
     /// The last change of names before it began.
     last_change: u64,
 }
 
 #[derive(Clone)]
-pub(crate) struct Tree {
+pub(crate) struct FileTree {
     nodes: BTreeMap<Inode, Node>,
     pending: Vec<NameChange>,
     /// Numbers both nodes and changes.
@@ -90,7 +90,7 @@ impl Node {
     }
 }
 
-impl Tree {
+impl FileTree {
     pub(super) fn new() -> Self {
         let root = Node::new(NodeKind::Directory, 0o700, Duration::ZERO);
         Self { nodes: [(ROOT, root)].into(), pending: Vec::new(), count: ROOT, used_bytes: 0 }
@@ -116,11 +116,11 @@ impl Tree {
     }
 
     /// The name that `path` has or would have.
-    pub(crate) fn name(&self, path: &str) -> Result<Name, Errno> {
+    pub(crate) fn name(&self, path: &str) -> Result<EntryName, Errno> {
         let (parent, text) = path.rsplit_once('/').ok_or(Errno(libc::EBUSY))?;
         let directory = self.find(parent)?;
         self.directory(directory)?;
-        Ok(Name { directory, text: text.to_owned() })
+        Ok(EntryName { directory, text: text.to_owned() })
     }
 
     fn directory(&self, inode: Inode) -> Result<&Node, Errno> {
@@ -129,7 +129,7 @@ impl Tree {
             .ok_or(Errno(libc::ENOTDIR))
     }
 
-    fn named(&self, name: &Name) -> Option<Inode> {
+    fn named(&self, name: &EntryName) -> Option<Inode> {
         self.node(name.directory).names.get(&name.text).copied()
     }
 
@@ -181,7 +181,7 @@ impl Tree {
         Ok(())
     }
 
-    fn change(&mut self, edits: Vec<(Name, Option<Inode>)>, now: Duration) {
+    fn change(&mut self, edits: Vec<(EntryName, Option<Inode>)>, now: Duration) {
         for (name, inode) in &edits {
             let directory = self.node_mut(name.directory);
             directory.modified = now;
@@ -282,7 +282,7 @@ impl Tree {
     }
 }
 
-fn set_name(names: &mut BTreeMap<String, Inode>, name: &Name, inode: Option<Inode>) {
+fn set_name(names: &mut BTreeMap<String, Inode>, name: &EntryName, inode: Option<Inode>) {
     match inode {
         Some(inode) => names.insert(name.text.clone(), inode),
         None => names.remove(&name.text),

@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 use std::net::SocketAddrV4;
 use std::time::Duration;
 
-use super::{Endpoint, Route};
+use super::{LineRoute, SocketPlace};
 use crate::MachineId;
 use crate::cpu::clock;
-use crate::kernel::{Event, Kernel};
+use crate::kernel::{Kernel, TimedEvent};
 use crate::object::ObjectKind;
 
 /// A line drops the packets that would wait longer for it.
@@ -17,14 +17,14 @@ const INBOX_PACKETS: usize = 4096;
 
 #[derive(Default)]
 pub(crate) struct DatagramSocket {
-    pub(crate) endpoint: Option<Endpoint>,
+    pub(crate) endpoint: Option<SocketPlace>,
     pub(crate) inbox: VecDeque<Datagram>,
     /// The address of `connect`.
     pub(crate) peer: Option<SocketAddrV4>,
 }
 
 pub(crate) struct Datagram {
-    route: Route,
+    route: LineRoute,
     pub(crate) from: SocketAddrV4,
     to_port: u16,
     pub(crate) bytes: Vec<u8>,
@@ -39,14 +39,14 @@ impl Kernel {
         bytes: Vec<u8>,
     ) {
         let Some(machine) = self.machine_at(from, *to.ip()) else { return };
-        let route = Route { from, to: machine };
+        let route = LineRoute { from, to: machine };
         if self.network.busy_until.get(&route).is_some_and(|it| *it > clock::now() + QUEUE_TIME) {
             return;
         }
         let arrival = self.arrival(route, bytes.len());
         let from = SocketAddrV4::new(self.machines[from.0].address, from_port);
         let datagram = Datagram { route, from, to_port: to.port(), bytes };
-        self.timers.set(arrival, Event::Datagram(datagram));
+        self.timers.set(arrival, TimedEvent::Datagram(datagram));
     }
 
     pub(crate) fn deliver_datagram(&mut self, datagram: Datagram) {
@@ -56,7 +56,7 @@ impl Kernel {
         if self.is_lost(route) || (is_call && self.network.line(route).drops_calls) {
             return;
         }
-        let endpoint = Endpoint::Udp(route.to, datagram.to_port);
+        let endpoint = SocketPlace::Udp(route.to, datagram.to_port);
         let Some(id) = self.network.bound.get(&endpoint).copied() else { return };
         if let ObjectKind::Datagram(socket) = &mut self.objects[id].kind
             && socket.inbox.len() < INBOX_PACKETS

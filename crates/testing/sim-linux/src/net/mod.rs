@@ -44,45 +44,45 @@ impl NetworkLine {
 
 /// What a socket can be bound to. A port serves all addresses of its machine.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Endpoint {
+pub(crate) enum SocketPlace {
     Tcp(MachineId, u16),
     Udp(MachineId, u16),
     File(DiskId, Inode),
 }
 
 pub(crate) struct Listener {
-    pub(crate) endpoint: Endpoint,
+    pub(crate) endpoint: SocketPlace,
     pub(crate) backlog: VecDeque<ObjectId>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Route {
+pub(crate) struct LineRoute {
     pub(crate) from: MachineId,
     pub(crate) to: MachineId,
 }
 
 #[derive(Default)]
 pub(crate) struct Network {
-    pub(crate) lines: BTreeMap<Route, NetworkLine>,
-    pub(crate) bound: BTreeMap<Endpoint, ObjectId>,
+    pub(crate) lines: BTreeMap<LineRoute, NetworkLine>,
+    pub(crate) bound: BTreeMap<SocketPlace, ObjectId>,
     /// The time at which a line has sent all that it was given.
-    busy_until: BTreeMap<Route, Duration>,
+    busy_until: BTreeMap<LineRoute, Duration>,
     connections: Vec<Connection>,
 }
 
-impl Route {
+impl LineRoute {
     fn back(self) -> Self {
         Self { from: self.to, to: self.from }
     }
 }
 
 impl Network {
-    fn line(&self, route: Route) -> NetworkLine {
+    fn line(&self, route: LineRoute) -> NetworkLine {
         self.lines.get(&route).copied().unwrap_or(NetworkLine::LOCAL)
     }
 
     /// A line that was narrow does not delay what follows its change.
-    pub(crate) fn set_line(&mut self, route: Route, line: NetworkLine) {
+    pub(crate) fn set_line(&mut self, route: LineRoute, line: NetworkLine) {
         self.lines.insert(route, line);
         self.busy_until.remove(&route);
     }
@@ -104,7 +104,7 @@ impl Kernel {
     }
 
     /// Occupies the line with `len` bytes, and returns the time at which they arrive.
-    fn arrival(&mut self, route: Route, len: usize) -> Duration {
+    fn arrival(&mut self, route: LineRoute, len: usize) -> Duration {
         let line = self.network.line(route);
         let busy_until = self.network.busy_until.entry(route).or_default();
         let sending = Duration::from_nanos(len as u64 * 1_000_000_000 / line.bytes_per_second);
@@ -112,7 +112,7 @@ impl Kernel {
         *busy_until + line.latency + self.dice.up_to(line.latency)
     }
 
-    fn is_lost(&self, route: Route) -> bool {
+    fn is_lost(&self, route: LineRoute) -> bool {
         !self.machines[route.to.0].is_on || self.dice.happens(self.network.line(route).loss)
     }
 }

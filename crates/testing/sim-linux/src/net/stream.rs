@@ -5,10 +5,10 @@ use std::io::Read as _;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::time::Duration;
 
-use super::{Endpoint, Network, Route};
+use super::{LineRoute, Network, SocketPlace};
 use crate::MachineId;
 use crate::cpu::clock;
-use crate::kernel::{Event, Kernel};
+use crate::kernel::{Kernel, TimedEvent};
 use crate::object::{Errno, ObjectId, ObjectKind};
 
 /// The most bytes that a sender may be ahead of its reader.
@@ -48,7 +48,7 @@ struct EndState {
     inbox: VecDeque<u8>,
     has_received_end: bool,
     has_sent_end: bool,
-    /// While it has segments, an [`Event::Deliver`] is set.
+    /// While it has segments, an [`TimedEvent::Deliver`] is set.
     outbox: VecDeque<Segment>,
     outbox_bytes: usize,
     /// Set when a write has found the window full.
@@ -108,8 +108,8 @@ impl Network {
         &mut self.connections[end.connection].ends[end.side]
     }
 
-    fn route(&self, sender: StreamEnd) -> Route {
-        Route { from: self.end(sender).machine, to: self.end(sender.peer()).machine }
+    fn route(&self, sender: StreamEnd) -> LineRoute {
+        LineRoute { from: self.end(sender).machine, to: self.end(sender.peer()).machine }
     }
 
     fn room(&self, sender: StreamEnd) -> usize {
@@ -201,7 +201,7 @@ impl Kernel {
     }
 
     /// Queues a new socket at the listener on `endpoint`, if there is one. The caller connects it.
-    pub(crate) fn queue_call(&mut self, endpoint: Endpoint) -> Option<ObjectId> {
+    pub(crate) fn queue_call(&mut self, endpoint: SocketPlace) -> Option<ObjectId> {
         let id = *self.network.bound.get(&endpoint)?;
         let ObjectKind::Listener(_) = self.objects[id].kind else { return None };
         let accepted = self.objects.add(self.objects[id].machine, ObjectKind::Null, libc::O_RDWR);
@@ -289,7 +289,7 @@ impl Kernel {
         state.outbox_bytes += len;
         state.outbox.push_back(Segment { arrival, payload });
         if state.outbox.len() == 1 {
-            self.timers.set(arrival, Event::Deliver(sender));
+            self.timers.set(arrival, TimedEvent::Deliver(sender));
         }
     }
 
@@ -306,7 +306,7 @@ impl Kernel {
         let segment = state.outbox.pop_front().expect("it is not empty");
         state.outbox_bytes -= segment.payload.len();
         if let Some(next) = state.outbox.front() {
-            self.timers.set(next.arrival, Event::Deliver(sender));
+            self.timers.set(next.arrival, TimedEvent::Deliver(sender));
         }
         self.arrive(sender.peer(), segment.payload);
     }
@@ -335,7 +335,8 @@ impl Kernel {
             self.fail(sender, Errno(libc::ETIMEDOUT));
         } else {
             // Each pause is twice the previous one.
-            self.timers.set(now + RETRY_MAX.min(stalled + first_pause), Event::Deliver(sender));
+            self.timers
+                .set(now + RETRY_MAX.min(stalled + first_pause), TimedEvent::Deliver(sender));
         }
     }
 
@@ -374,7 +375,7 @@ impl Kernel {
         let state = self.network.end_mut(end);
         // The call may have waited through a power cut.
         state.has_vanished = false;
-        let endpoint = Endpoint::Tcp(state.machine, state.address.port());
+        let endpoint = SocketPlace::Tcp(state.machine, state.address.port());
         let Some(accepted) = self.queue_call(endpoint) else { return self.reset(end) };
         self.attach(end, accepted);
         self.network.end_mut(end).is_open = true;
