@@ -7,7 +7,10 @@ use std::process::Command;
 
 /// Returns what the simulator has printed, and fails if a seed does.
 fn simulate(flags: &[String]) -> String {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_sim-cluster"));
+    // Cargo names the program in a variable with a hyphen, which the shell of our compiler's wrapper drops.
+    let test = std::env::current_exe().expect("a test has a path");
+    let profile = test.ancestors().nth(2).expect("target/PROFILE/deps/TEST");
+    let mut command = Command::new(profile.join("sim-cluster"));
     command.arg("--program").arg(conformance::server_binary()).args(flags);
     let output = command.output().expect("the simulator starts");
     let printed = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -23,7 +26,7 @@ fn play(seeds: Range<u64>, jobs: usize) {
 
 #[test]
 fn a_seed_is_the_same_run_in_fresh_processes() {
-    let [first, second] = [(); 2].map(|()| simulate(&["--seed=2".to_owned(), "--log".to_owned()]));
+    let [first, second] = [(); 2].map(|()| simulate(&["--seed=5".to_owned(), "--log".to_owned()]));
     assert!(first.contains("fingerprint"), "{first}");
     assert_eq!(first.lines().zip(second.lines()).find(|(one, other)| one != other), None);
 }
@@ -35,6 +38,6 @@ fn seeds_keep_all_promises() {
             let jobs = std::thread::available_parallelism().map_or(1, usize::from);
             play(soak::seed()..soak::seed() + soak::rounds(0, 2000), jobs);
         }
-        false => play(2..12, 1),
+        false => play(2..14, 1),
     }
 }

@@ -251,10 +251,9 @@ impl Operator<'_> {
             }
         };
         server.stopped(site).await;
-        site.timeline.step(format_args!(
-            "{server} is {}",
-            if rolls_back { "rolled back" } else { "upgraded" }
-        ));
+        let step = if rolls_back { "a machine is rolled back" } else { "a machine is upgraded" };
+        site.timeline.step(format_args!("{step}: {server}"));
+        site.timeline.count(step);
         server.install(site, rolls_back);
         server.end_outage(site, outage);
         Ok(())
