@@ -63,7 +63,7 @@ impl ClusterPlan {
             line: NetworkLine { latency, ..NetworkLine::LOCAL },
             settings: draw_settings(dice),
             backup_interval: dice.one_of(&[None, None, Some("20s")]),
-            stormy_time: Duration::from_secs(dice.within(20..=70)),
+            stormy_time: Duration::from_secs(dice.within(30..=90)),
             has_equal_drives: dice.happens(0.3),
         }
     }

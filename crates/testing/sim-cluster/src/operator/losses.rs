@@ -13,6 +13,9 @@ use crate::weather::listed;
 
 /// Health must know of a fault that has lasted this long.
 const NOTICE_TIME: Duration = Duration::from_secs(5);
+/// How long the operator repeats a question whose answer is no.
+const ASKING_TIME: Duration = Duration::from_secs(24);
+const ASKING_PAUSE: Duration = Duration::from_secs(3);
 const ABSENCE_MAX: Duration = Duration::from_secs(8);
 
 enum PermittedLoss {
@@ -36,13 +39,20 @@ impl Operator<'_> {
     /// Asks whether something may be lost, and takes it. Returns `None` if the answer is no.
     async fn take(
         &self,
-        ask: impl AsyncFnOnce() -> Option<PermittedLoss>,
+        ask: impl AsyncFn() -> Option<PermittedLoss>,
     ) -> Checked<Option<PermittedLoss>> {
         let _frozen = self.weather.freeze(NOTICE_TIME).await;
         if !self.weather.is_clear_cut() || self.rotten.borrow().is_some() {
             return Ok(None);
         }
-        let loss = ask().await;
+        // An answer is most likely wrong just when it turns to yes.
+        let patience = if self.weather.is_calm() { ASKING_TIME } else { ASKING_TIME / 4 };
+        let deadline = self.site.world.now() + patience;
+        let mut loss = ask().await;
+        while loss.is_none() && self.site.world.now() < deadline && !self.weather.has_ended() {
+            self.site.sleep_up_to(ASKING_PAUSE).await;
+            loss = ask().await;
+        }
         let demand = match loss {
             None => ServiceDemand::Ready,
             Some(_) if self.weather.is_calm() => ServiceDemand::All,

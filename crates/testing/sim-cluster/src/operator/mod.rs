@@ -19,6 +19,29 @@ use crate::{Checked, Finding};
 /// Once the faults have ended, each step of the operator succeeds within this time.
 const STEP_TIME: Duration = Duration::from_secs(180);
 
+#[derive(Clone, Copy)]
+enum OperatorJob {
+    AddDrive,
+    RetireDrives,
+    AddMachine,
+    RetireMachine,
+    BackUpOrRestore,
+    TakeSnapshots,
+    TryLoss,
+}
+
+/// The jobs from which a run draws its own. A job that stands twice is twice as common.
+const JOBS: [OperatorJob; 8] = [
+    OperatorJob::AddDrive,
+    OperatorJob::RetireDrives,
+    OperatorJob::RetireDrives,
+    OperatorJob::AddMachine,
+    OperatorJob::RetireMachine,
+    OperatorJob::BackUpOrRestore,
+    OperatorJob::BackUpOrRestore,
+    OperatorJob::TakeSnapshots,
+];
+
 pub(crate) struct Operator<'a> {
     site: &'a Rc<Site>,
     weather: &'a Weather,
@@ -50,16 +73,19 @@ impl<'a> Operator<'a> {
     pub(crate) async fn work(&self) -> Checked {
         let dice = &self.site.dice;
         self.take_snapshots();
+        // As with the faults, each run has only some kinds of job.
+        let mut jobs: Vec<OperatorJob> = JOBS.into_iter().filter(|_| dice.happens(0.4)).collect();
+        jobs.extend(vec![OperatorJob::TryLoss; 1 + jobs.len() / 2]);
         while !self.weather.has_ended() {
-            match dice.index(16) {
-                0 => self.add_drive().await?,
-                1..=3 => self.retire_drives().await?,
-                4 => self.add_machine().await?,
-                5 => self.retire_machine().await?,
-                6 | 7 => self.back_up_or_restore().await?,
-                8 => self.take_snapshots(),
-                9..=11 if !self.is_finalized.get() => self.upgrade().await?,
-                _ => self.try_loss().await?,
+            match dice.one_of(&jobs) {
+                _ if !self.is_finalized.get() && dice.happens(0.6) => self.upgrade().await?,
+                OperatorJob::AddDrive => self.add_drive().await?,
+                OperatorJob::RetireDrives => self.retire_drives().await?,
+                OperatorJob::AddMachine => self.add_machine().await?,
+                OperatorJob::RetireMachine => self.retire_machine().await?,
+                OperatorJob::BackUpOrRestore => self.back_up_or_restore().await?,
+                OperatorJob::TakeSnapshots => self.take_snapshots(),
+                OperatorJob::TryLoss => self.try_loss().await?,
             }
             self.site.sleep_up_to(Duration::from_secs(4)).await;
         }

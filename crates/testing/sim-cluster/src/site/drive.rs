@@ -44,13 +44,17 @@ impl Drive {
 
     pub(crate) fn unplug(&self, site: &Site) {
         self.unplugged.set(self.unplugged.get() + 1);
-        site.world.unplug(site.owner(self).machine, &self.path);
+        let server = site.owner(self);
+        site.world.unplug(server.machine, &self.path);
+        server.write_mount_tables(site);
     }
 
     pub(crate) fn plug_in(&self, site: &Site) {
         self.unplugged.set(self.unplugged.get() - 1);
         if self.is_plugged_in() {
-            site.world.mount(site.owner(self).machine, &self.path, self.disk());
+            let server = site.owner(self);
+            site.world.mount(server.machine, &self.path, self.disk());
+            server.write_mount_tables(site);
         }
     }
 

@@ -129,8 +129,8 @@ impl Server {
         self.slots.set(self.slots.get() + 1);
         let path = format!("/mnt/{self}d{}", self.slots.get());
         let drive = Rc::new(Drive::new(site, self.index, path));
-        drive.plug_in(site);
         self.drives.borrow_mut().push(drive.clone());
+        drive.plug_in(site);
         drive
     }
 
@@ -138,6 +138,21 @@ impl Server {
     pub(crate) fn discard_drive(&self, site: &Site, drive: &Drive) {
         drive.unplug(site);
         self.drives.borrow_mut().retain(|other| other.path != drive.path);
+    }
+
+    /// By these files the product tells a disk that has failed to mount from an empty one.
+    pub(super) fn write_mount_tables(&self, site: &Site) {
+        let mut listed = String::new();
+        let mut mounted = "1 0 8:0 / / rw - ext4 /dev/root rw\n".to_owned();
+        for (number, drive) in (2..).zip(self.drives()) {
+            listed += &format!("/dev/disk{number} {drive} ext4 defaults,nofail 0 2\n");
+            if drive.is_plugged_in() {
+                mounted +=
+                    &format!("{number} 1 8:{number} / {drive} rw - ext4 /dev/disk{number} rw\n");
+            }
+        }
+        site.world.write_file(self.machine, "/etc/fstab", listed.as_bytes());
+        site.world.write_file(self.machine, "/proc/self/mountinfo", mounted.as_bytes());
     }
 
     pub(crate) fn s3_address(&self) -> SocketAddrV4 {
@@ -265,6 +280,8 @@ impl Server {
         if is_alive || !self.outages.borrow().is_empty() {
             return;
         }
+        // The root disk may have returned to a snapshot.
+        self.write_mount_tables(site);
         let command = self.command(site, self.serve_arguments(site));
         let process = site.world.start(self.machine, command).expect("the program loads");
         self.process.set(Some(process));
