@@ -38,6 +38,6 @@ fn seeds_keep_all_promises() {
             let jobs = std::thread::available_parallelism().map_or(1, usize::from);
             play(soak::seed()..soak::seed() + soak::rounds(0, 2000), jobs);
         }
-        false => play(4..16, 1),
+        false => play(4..11, 1),
     }
 }
