@@ -97,8 +97,9 @@ fn drives_that_were_made_again_count_as_lost_until_they_are_refilled() {
     await_page(&server, "/metrics", |text| {
         metric(text, "undercroft_drive_state", &["state=\"refilling\""]) == Some(2.0)
     });
-    // The next start finds no empty folders: it reads the marks on the drives.
-    let server = server.restart();
+    // The next start finds no empty folders: it reads the marks on the drives. After a kill, all five would count as lost.
+    server.stop();
+    let server = Server::start(&scratch);
     assert_starts_with_two_lost(&server);
     await_allowed(&server, 1);
     lose(&scratch, 2);
