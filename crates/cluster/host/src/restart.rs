@@ -192,7 +192,8 @@ impl RestartCheck {
         if !tenancy::formats::is_format_3(&*self.kv).await? {
             return Ok(());
         }
-        let (stop, mut batch) = (self.maker.runtime().entropy.nonzero_u64(), Batch::default());
+        let stop = self.maker.runtime().entropy.nonzero_u64();
+        let mut batch = Batch::default();
         batch.put(self.key()?, CleanStop { v: 1, stop }.encode());
         if kv::commit_known(&*self.kv, self.engine.next_batch_id(), batch).await?.is_some() {
             self.stop.get_or_init(|| stop);
