@@ -12,6 +12,7 @@ use std::time::Duration;
 use ::types::DriveId;
 use parking_lot::Mutex;
 
+use super::fence::Claim;
 use super::ids::{ReplicaId, ReplicaNode};
 
 /// What was heard counts for so long.
@@ -25,7 +26,7 @@ pub(super) struct Report {
     /// Replicas that are lost, and why.
     pub(super) lost: BTreeMap<ReplicaId, String>,
     /// What is known of replicas' logs (see [`super::fence::Fence::summary`]).
-    pub(super) known: Vec<(ReplicaId, u64, u64)>,
+    pub(super) known: Vec<Claim>,
     /// Places, perhaps of whoever hears it, where a fresh replica is to be made.
     pub(super) make: Vec<DriveId>,
     /// Who votes, as of this log entry.

@@ -17,6 +17,7 @@ use tokio::sync::watch;
 
 use super::identity::Peers;
 use super::ids::ReplicaId;
+use super::lone_start::LoneStart;
 use super::types::{LogId, Vote};
 
 /// What is known of one replica at some moment.
@@ -39,8 +40,17 @@ impl Known {
     }
 }
 
+/// What one process tells another of a replica: it has had the committed entry `index` since `term` at the latest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Claim {
+    pub(crate) id: ReplicaId,
+    pub(crate) term: u64,
+    pub(crate) index: u64,
+}
+
 /// The memory of one process.
 pub(crate) struct Fence {
+    pub(super) lone_start: LoneStart,
     known: Mutex<HashMap<ReplicaId, Known>>,
     lost: watch::Sender<BTreeMap<ReplicaId, String>>,
 }
@@ -52,7 +62,11 @@ impl Fence {
             .into_iter()
             .map(|(id, index)| (id, Known { committed: Some(index), ..Known::default() }))
             .collect();
-        Self { known: Mutex::new(known), lost: watch::Sender::new(BTreeMap::new()) }
+        Self {
+            lone_start: LoneStart::default(),
+            known: Mutex::new(known),
+            lost: watch::Sender::new(BTreeMap::new()),
+        }
     }
 
     /// `id` has acknowledged all up to `last` to the leader with this vote, which knew `committed` to be committed.
@@ -150,11 +164,14 @@ impl Fence {
         self.lost.subscribe()
     }
 
-    /// Of each replica the last term in which it acknowledged anything, and up to which committed entry it did: for other
-    /// processes, which take it in by [`Self::holds`].
-    pub(crate) fn summary(&self) -> Vec<(ReplicaId, u64, u64)> {
-        let known = self.known.lock();
-        known.iter().filter_map(|(id, known)| Some((*id, known.term, known.committed?))).collect()
+    /// For other processes, which take it in by [`Self::holds`].
+    pub(crate) fn summary(&self) -> Vec<Claim> {
+        let claim = |(id, known): (&ReplicaId, &Known)| {
+            Some(Claim { id: *id, term: known.term, index: known.committed? })
+        };
+        let mut claims: Vec<Claim> = self.known.lock().iter().filter_map(claim).collect();
+        self.lone_start.understate(&mut claims);
+        claims
     }
 
     /// It is gone from the membership: nothing more has to be known of it.

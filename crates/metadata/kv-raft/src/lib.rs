@@ -9,6 +9,7 @@
 //! | `log/`, `machine/` | what a replica keeps: entries and votes; what the entries have come to |
 //! | `replica.rs` | one replica: these two under the consensus library |
 //! | `transport.rs`, `network.rs`, `fence.rs` | what replicas ask each other; who lost what it had acknowledged |
+//! | `lone_start.rs` | a majority in one process that starts on an old copy of its disks |
 //! | `pacing.rs` | followers in the leader's process apply in larger batches |
 //! | `pipeline.rs`, `round_trips.rs` | appends overlap on a slow line; how slow it is |
 //! | `lease.rs`, `status.rs` | heartbeats, and whether the leader takes writes; figures for health |
@@ -53,6 +54,7 @@ mod inspect;
 mod jump;
 mod lease;
 pub mod log;
+mod lone_start;
 mod machine;
 mod members;
 mod membership;
@@ -282,12 +284,14 @@ impl Raft {
                 }
             }
         }
-        let replicas = shared.open_replicas();
+        let mut replicas = shared.open_replicas();
         if replicas.is_empty() && setup.options.peers.is_none() {
             let why =
                 if refusals.is_empty() { "there is none".to_owned() } else { refusals.join("; ") };
             return Err(unavailable(format!("no metadata replica can be opened: {why}")));
         }
+        shared.check_lone_start().await;
+        replicas.retain(|replica| !setup.fence.is_lost(replica.id));
         replicas.iter().for_each(|replica| replica.may_lead(true));
         let looks_half = replicas.iter().any(|replica| replica.machine.applied().importing);
         elect(&replicas).await?;
@@ -367,6 +371,17 @@ impl Raft {
         let is_well = |replica: &Arc<Replica>| !replica.machine.is_over() && !replica.is_stalled();
         let replicas = self.shared.open_replicas();
         replicas.iter().any(|replica| self.shared.is_voter(replica.id) && is_well(replica))
+    }
+
+    /// Whether this process has started with a majority of the voters, and no other has agreed with its log since. Its disks
+    /// may then be an old copy, which only a call of another machine can show.
+    pub fn may_be_old_copy(&self) -> bool {
+        self.shared.setup.fence.lone_start.is_in_doubt()
+    }
+
+    /// Whether such a call has shown it.
+    pub fn is_old_copy(&self) -> bool {
+        self.shared.setup.fence.lone_start.is_refuted()
     }
 
     /// The clock that it goes by.

@@ -70,6 +70,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Connection;
 
     async fn new_client(&mut self, target: ReplicaId, node: &ReplicaNode) -> Connection {
+        self.fence.lone_start.contact(target);
         Connection {
             from: self.from,
             to: target,
@@ -117,6 +118,9 @@ impl Connection {
         match &answer {
             AppendAnswer::Success => {
                 self.fence.acknowledged(self.to, &vote, last, committed);
+                if let Some(last) = last.filter(|_| !self.is_to_neighbour()) {
+                    self.fence.lone_start.agreed(last.index);
+                }
             }
             AppendAnswer::PartialSuccess(upto) => {
                 self.fence.acknowledged(self.to, &vote, *upto, committed);

@@ -30,9 +30,10 @@ use super::options::{Place, RaftOptions};
 use super::reads::LATE;
 use super::round_trips::RoundTrips;
 use super::transport::{
-    Answering, Ask, Chunks, Proposed, SnapshotMeta, Told, Transport, Unreached,
+    Answering, AppendAnswer, AppendRequest, Ask, Chunks, Proposed, SnapshotMeta, Told, Transport,
+    Unreached,
 };
-use super::types::{LeaderId, Payload, TypeConfig, Vote};
+use super::types::{LeaderId, LogId, Payload, TypeConfig, Vote};
 use super::witnesses::{HeartbeatRounds, ReadConfirmer};
 use super::{lease, snapshots};
 
@@ -90,6 +91,7 @@ pub(super) struct Replica {
     pub(super) machine: MachineHandle,
     pub(super) log: Arc<Log>,
     fence: Arc<Fence>,
+    transport: Arc<dyn Transport>,
     pub(super) reads: Arc<ReadConfirmer>,
     clock: Arc<dyn Clock>,
     /// What its directory took up when it was last measured.
@@ -367,6 +369,7 @@ impl Replica {
             machine: handle,
             log,
             fence: setup.fence.clone(),
+            transport: setup.transport.clone(),
             reads,
             clock: setup.runtime.clock.clone(),
             disk_bytes: Mutex::new(None),
@@ -568,6 +571,37 @@ impl Replica {
         }
     }
 
+    /// Answers a leader's entries, or its heartbeat.
+    async fn append(&self, request: AppendRequest) -> Result<AppendAnswer, Unreached> {
+        let leader = request.vote.leader_id.node_id;
+        let entries = request.entries.iter().map(|entry| entry.log_id);
+        let last = entries.clone().next_back().or(request.prev_log_id);
+        self.refuse_other_history(entries.chain(request.prev_log_id).chain(request.leader_commit))?;
+        let answer = self.library.append_entries(request).await.map_err(unreached)?;
+        // Before the answer leaves, because the leader's process reports what it has heard.
+        if let (AppendAnswer::Success, Some(last)) = (&answer, last)
+            && self.transport.neighbour(leader).is_none()
+        {
+            self.fence.lone_start.agreed(last.index);
+        }
+        Ok(answer)
+    }
+
+    /// Fails if a leader has one of the `entries` in the place of a committed one. Only a majority that was rolled back elects
+    /// such a leader, and the library would cut this log for it.
+    fn refuse_other_history(
+        &self,
+        mut entries: impl Iterator<Item = LogId>,
+    ) -> Result<(), Unreached> {
+        let Some(applied) = self.machine.applied().log_id else { return Ok(()) };
+        match entries.find(|id| id.index <= applied.index && id.leader_id > applied.leader_id) {
+            Some(other) => Err(Unreached(format!(
+                "the leader's entry {other} contradicts {applied}, which is committed here"
+            ))),
+            None => Ok(()),
+        }
+    }
+
     /// The hashes of what it holds as of the entry `index`, which is yet to come.
     async fn hash_at(&self, index: u64) -> Result<Vec<RangeHash>, KvError> {
         let missed = || KvError::Unavailable(format!("it does not show log entry {index}"));
@@ -659,9 +693,7 @@ impl Answering for Replica {
             return Err(Unreached(format!("the replica {from} has lost entries")));
         }
         Ok(match ask {
-            Ask::Append(request) => {
-                Told::Append(self.library.append_entries(request).await.map_err(unreached)?)
-            }
+            Ask::Append(request) => Told::Append(self.append(request).await?),
             Ask::Vote(request) => Told::Vote(self.library.vote(request).await.map_err(unreached)?),
             Ask::PreVote(request) => {
                 Told::Vote(self.library.pre_vote(request).await.map_err(unreached)?)
@@ -688,6 +720,7 @@ impl Answering for Replica {
         (vote, meta): (Vote, SnapshotMeta),
         chunks: Chunks,
     ) -> Result<Vote, Unreached> {
+        self.refuse_other_history(meta.last_log_id.into_iter())?;
         let snapshot = snapshots::receive(&self.machine, chunks).await.map_err(unreached)?;
         let snapshot = openraft::Snapshot { meta, snapshot };
         let taken = self.library.install_full_snapshot(vote, snapshot).await.map_err(unreached)?;
@@ -705,7 +738,7 @@ mod tests {
 
     use super::super::log::{Entry, Vote};
     use super::super::options::Volatile;
-    use super::super::types::{self as library, LogId};
+    use super::super::types as library;
     use super::super::{Paths, build};
     use super::*;
 

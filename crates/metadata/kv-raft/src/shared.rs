@@ -17,6 +17,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, watch};
 
 use super::census::{Census, Holds, Report, Running, Spot};
+use super::fence::Claim;
 use super::ids::{ReplicaId, ReplicaNode};
 use super::lease::Lapse;
 use super::options::{Place, Site};
@@ -499,8 +500,18 @@ impl Shared {
         }
     }
 
+    /// Tells the fence which committed entries the replicas of this process have.
+    pub(super) fn note_own_logs(&self) {
+        for replica in self.open_replicas() {
+            if let Some((index, term)) = replica.durably_committed() {
+                self.setup.fence.holds(replica.id, term, index);
+            }
+        }
+    }
+
     /// What this process tells others.
     pub(super) fn report(&self) -> Report {
+        self.note_own_logs();
         let mut spots = self.spots.lock().clone();
         // What has come since is not to be missed.
         for replica in self.open_replicas() {
@@ -540,7 +551,15 @@ impl Shared {
             let is_member = |m: &Arc<StoredMembership>| m.get_node(&id).is_some();
             membership.as_ref().is_some_and(is_member) || self.replica(id).is_some()
         };
-        for (id, term, index) in report.known.into_iter().filter(|(id, _, _)| counts(*id)) {
+        // A drive that is away may return with an old copy of its replica.
+        let is_awaited = |id: ReplicaId| self.placement.lock().away.contains(&id.drive);
+        for (id, why) in self.setup.fence.lone_start.refute(&report.known) {
+            self.setup.fence.report(id, why);
+            self.bell.notify_one();
+        }
+        for Claim { id, term, index } in
+            report.known.into_iter().filter(|it| counts(it.id) || is_awaited(it.id))
+        {
             self.setup.fence.holds(id, term, index);
         }
         for (id, why) in report.lost.into_iter().filter(|(id, _)| counts(*id)) {

@@ -473,11 +473,7 @@ impl Supervisor {
 
     /// Stores what is known of the others beside each replica.
     async fn save_peers(&mut self, patience: Duration) {
-        for replica in self.shared.open_replicas() {
-            if let Some((index, term)) = replica.durably_committed() {
-                self.shared.setup.fence.holds(replica.id, term, index);
-            }
-        }
+        self.shared.note_own_logs();
         let peers = self.shared.setup.fence.peers();
         if peers == self.saved {
             return;

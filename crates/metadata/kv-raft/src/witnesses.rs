@@ -82,7 +82,7 @@ pub(super) fn seen_here(
     Witnesses { leader, voters: voters.into_iter().filter(follows).collect() }
 }
 
-fn is_majority(membership: &Membership, has: impl Fn(&ReplicaId) -> bool) -> bool {
+pub(super) fn is_majority(membership: &Membership, has: impl Fn(&ReplicaId) -> bool) -> bool {
     let is_most =
         |voters: &BTreeSet<_>| 2 * voters.iter().filter(|id| has(id)).count() > voters.len();
     let configs = membership.get_joint_config();

@@ -150,7 +150,10 @@ pub(super) async fn take_part(
     keyring.fetch_if_missing().await;
     let reaper = DeadSessionReaper::new(node.clone(), kv.clone(), config.repair_after);
     let (engine, sweeps, known) = (engine.clone(), sweeps.clone(), records.clone());
-    let sync = SyncWorker::new(followed, engine, kv, known, keychain, sweeps);
+    let mut sync = SyncWorker::new(followed, engine, kv, known, keychain, sweeps);
+    if let Store::Replicas(raft) = &cluster.store {
+        node.rule_out_old_copy(raft, &mut sync).await?;
+    }
     let (lease, last_nodes) = (upkeep_lease(start, writer)?, Latest::new(runtime.clock.clone()));
     let duties = PeerDuties { node: Arc::downgrade(&node), lease, duty, reaper, shares, sync };
     control.membership = Some(Membership { node, id, records, invitations, last_nodes });

@@ -7,6 +7,7 @@ mod departures;
 mod directory;
 mod files;
 mod joining;
+mod old_copy;
 mod restores;
 mod serving;
 mod session_reaper;

@@ -233,7 +233,7 @@ impl SyncWorker {
     }
 
     /// Where other nodes came, went or moved, the ways to their drives are laid anew.
-    async fn follow_nodes(&mut self) -> anyhow::Result<Vec<Recorded>> {
+    pub(super) async fn follow_nodes(&mut self) -> anyhow::Result<Vec<Recorded>> {
         let node = &self.followed.node;
         let (mut addresses, mut shut_out) = (BTreeMap::new(), BTreeSet::new());
         let nodes = nodes::list(&self.records).await?;

@@ -16,6 +16,7 @@ use kv::codec::{In, Out};
 use types::{DriveId, NodeId};
 
 use super::super::census::{Holds, Report, Running, Spot};
+use super::super::fence::Claim;
 use super::super::ids::ReplicaNode;
 use super::message::{read_replica, write_replica};
 
@@ -33,7 +34,7 @@ pub(super) fn write_report(out: &mut Out, report: &Report) {
         out.bytes(why.as_bytes());
     }
     out.count(report.known.len());
-    for (id, term, index) in &report.known {
+    for Claim { id, term, index } in &report.known {
         write_replica(out, *id);
         out.0.put_u64(*term);
         out.0.put_u64(*index);
@@ -81,7 +82,9 @@ fn write_perhaps(out: &mut Out, number: Option<u64>) {
 }
 
 pub(super) fn read_report(input: &mut In) -> Option<Report> {
-    let known = |input: &mut In| Some((read_replica(input)?, input.u64()?, input.u64()?));
+    let known = |input: &mut In| {
+        Some(Claim { id: read_replica(input)?, term: input.u64()?, index: input.u64()? })
+    };
     Some(Report {
         spots: input.all(read_spot)?,
         lost: input.all(|input| Some((read_replica(input)?, input.text()?)))?.into_iter().collect(),

@@ -150,7 +150,9 @@ impl Supervisor {
         let task = tokio::spawn(async move {
             // The drive may have been unmounted since the look, and its bare mount point would pass for a lost replica.
             match runtime::off_the_runtime(|| setup.found_at(&there)) {
-                Found::Replica(now) if now == found => Replica::open(&setup, &there, &found).await,
+                Found::Replica(now) if now == found => {
+                    Replica::begin_open(setup, there, found).await
+                }
                 _ => Err(NotOpened::Refused("its directory has just changed".to_owned())),
             }
         });
@@ -167,7 +169,12 @@ impl Supervisor {
         match opened {
             Ok(Ok(replica)) => {
                 tracing::info!(replica = %id, "a metadata replica is open");
-                self.shared.take_in(replica);
+                let is_first = self.shared.open_replicas().is_empty();
+                self.shared.take_in(replica.clone());
+                if is_first {
+                    self.shared.check_lone_start().await;
+                }
+                replica.may_lead(!self.shared.setup.fence.is_lost(id));
             }
             Ok(Err(NotOpened::Refused(why))) => self.trouble(place.drive, why),
             Ok(Err(NotOpened::Stopped { failure, applied })) => self.stopped(id, applied, failure),

@@ -234,3 +234,34 @@ async fn replicas_are_replaced_whatever_process_they_are_in() {
         machines.stop(number).await;
     }
 }
+
+/// The first machine led alone before the others joined, so its copy of that time needs none of their votes.
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_sole_voter_that_returns_from_a_snapshot_overwrites_nothing() {
+    let mut machines = Machines::begin(3).await;
+    must(&machines.stores[0], 1, put("/a", b"old")).await;
+    let image = machines.bed.disks[0].fork(1);
+    let old = leader(&machines.stores[0]).expect("there is a leader");
+    machines.want(&[0, 1, 2], 3);
+    machines.reach(0, &[0, 1, 2]).await;
+    for sequence in 2..20 {
+        must(&machines.stores[1], sequence, put("/a", b"new")).await;
+    }
+    agree(&machines.stores[1], 3).await;
+    machines.stop(0).await;
+
+    machines.bed.wipe(0);
+    machines.bed.options.places[0].disk = Arc::new(image);
+    machines.stores[0] = machines.open(0).await;
+    assert!(machines.stores[0].may_be_old_copy());
+    machines.want(&[0, 1, 2], 3);
+    expelled(&machines.stores[1], old).await;
+    machines.reach(1, &[0, 1, 2]).await;
+    until("it has a new replica", async || machines.stores[0].answers()).await;
+    for number in 0..3 {
+        assert_eq!(value(&machines.stores[number], "/a").await.as_deref(), Some(&b"new"[..]));
+    }
+    for number in 0..3 {
+        machines.stop(number).await;
+    }
+}

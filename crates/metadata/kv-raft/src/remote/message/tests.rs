@@ -79,7 +79,7 @@ fn report() -> Report {
             spot(6, Holds::Unclear),
         ],
         lost: BTreeMap::from([(id(7), "why".to_owned())]),
-        known: vec![(id(8), 2, 9)],
+        known: vec![crate::fence::Claim { id: id(8), term: 2, index: 9 }],
         make: vec![DriveId::new(5)],
         voters: Some((9, vec![id(1), id(2)])),
     }

@@ -1,0 +1,187 @@
+//! Finds out that a process which holds a majority of the voters has started on an old copy of its disks.
+//!
+//! Such a process needs no vote of another one, so no election stops it: it would begin a second history. But at its start its
+//! voters have every committed entry, because they are part of every majority. Another process that knows of a later committed
+//! entry, which it cannot have from this one, therefore proves that the disks were rolled back.
+//!
+//! The doubt ends when a replica of another process agrees on an entry that was written after the start. Until then this process
+//! reports no later entry, so that its own report cannot come back as the proof.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use ::types::NodeId;
+use openraft::async_runtime::watch::WatchReceiver as _;
+use parking_lot::Mutex;
+
+use super::fence::Claim;
+use super::ids::ReplicaId;
+use super::remote;
+use super::replica::Replica;
+use super::shared::Shared;
+use super::types::Membership;
+use super::witnesses::is_majority;
+
+/// The doubt of one process. It is empty unless the process has started with a majority.
+#[derive(Default)]
+pub(super) struct LoneStart {
+    logs: Mutex<Option<StartingLogs>>,
+    is_refuted: AtomicBool,
+}
+
+struct StartingLogs {
+    membership: Membership,
+    /// The last entry of each replica of this process, by index.
+    ends: BTreeMap<ReplicaId, u64>,
+    /// Replicas of other processes that may have got later entries from here.
+    contacted: BTreeSet<ReplicaId>,
+}
+
+impl StartingLogs {
+    fn last(&self) -> u64 {
+        self.ends.values().copied().max().unwrap_or(0)
+    }
+}
+
+impl LoneStart {
+    fn begin(&self, membership: Membership, ends: BTreeMap<ReplicaId, u64>) {
+        if is_majority(&membership, |id| ends.contains_key(id)) {
+            *self.logs.lock() = Some(StartingLogs { membership, ends, contacted: BTreeSet::new() });
+        }
+    }
+
+    pub(super) fn is_in_doubt(&self) -> bool {
+        self.logs.lock().is_some()
+    }
+
+    pub(super) fn is_refuted(&self) -> bool {
+        self.is_refuted.load(Ordering::Relaxed)
+    }
+
+    /// Must be called before anything is sent to a replica of another process.
+    pub(super) fn contact(&self, id: ReplicaId) {
+        if let Some(logs) = self.logs.lock().as_mut().filter(|logs| !logs.ends.contains_key(&id)) {
+            logs.contacted.insert(id);
+        }
+    }
+
+    /// A replica here and one of another process have the same log up to `index`.
+    pub(super) fn agreed(&self, index: u64) {
+        self.logs.lock().take_if(|logs| index > logs.last());
+    }
+
+    /// Lowers what this process reports to what it had at its start.
+    pub(super) fn understate(&self, claims: &mut [Claim]) {
+        let Some(logs) = &*self.logs.lock() else { return };
+        for claim in claims {
+            let most = logs.ends.get(&claim.id).copied().unwrap_or(logs.last());
+            claim.index = claim.index.min(most);
+        }
+    }
+
+    /// The replicas of this process that the `claims` of another one prove to be old copies, each with the reason.
+    pub(super) fn refute(&self, claims: &[Claim]) -> BTreeMap<ReplicaId, String> {
+        let Some(logs) = &*self.logs.lock() else { return BTreeMap::new() };
+        let last = logs.last();
+        let is_proof = |claim: &&Claim| claim.index > last && !logs.contacted.contains(&claim.id);
+        let proofs: Vec<&Claim> = claims.iter().filter(is_proof).collect();
+        let Some(known) = proofs.iter().map(|claim| claim.index).max() else {
+            return BTreeMap::new();
+        };
+        self.is_refuted.store(true, Ordering::Relaxed);
+        // The replicas that had the entries are lost. The others may only have lagged, unless they are a majority too.
+        let is_named = |id: &ReplicaId| proofs.iter().any(|claim| claim.id == *id);
+        let are_all_old =
+            is_majority(&logs.membership, |id| logs.ends.contains_key(id) && !is_named(id));
+        let old = logs.ends.iter().filter(|(id, _)| are_all_old || is_named(id));
+        let why = |end| {
+            format!(
+                "it is an old copy: its log ended with entry {end}, and another machine knows that {known} is committed"
+            )
+        };
+        old.map(|(id, end)| (*id, why(end))).collect()
+    }
+}
+
+impl Shared {
+    /// If the open replicas are a majority, asks the other members whether they know more. It must precede the first election.
+    /// A member that does not answer cannot be waited for, because the majority has the right to go on without it.
+    pub(super) async fn check_lone_start(&self) {
+        let Some(peers) = &self.setup.options.peers else { return };
+        let replicas = self.open_replicas();
+        let last_id =
+            |replica: &&Arc<Replica>| replica.log.state().last.map(|id| (id.term, id.index));
+        let Some(newest) = replicas.iter().max_by_key(last_id) else { return };
+        let stored = newest.library.server_metrics().borrow_watched().membership_config.clone();
+        let end = |replica: &Arc<Replica>| {
+            let logged = replica.log.state().last.map(|id| id.index);
+            (replica.id, logged.max(replica.applied()).unwrap_or(0))
+        };
+        let lone_start = &self.setup.fence.lone_start;
+        lone_start.begin(stored.membership().clone(), replicas.iter().map(end).collect());
+        if !lone_start.is_in_doubt() {
+            return;
+        }
+        let mut others: BTreeSet<NodeId> = stored.nodes().map(|(_, node)| node.node).collect();
+        others.remove(&newest.place.node);
+        let ask = async |node| {
+            let asked = remote::tell(&**peers, node, self.setup.history, self.report());
+            if let Some(Ok(report)) = self.within(2 * self.setup.patience(), asked).await {
+                self.hear(report, None);
+            }
+        };
+        futures::future::join_all(others.into_iter().map(ask)).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::ids::ReplicaNode;
+    use super::*;
+
+    /// The replicas 1 to `here` of `voters` have started with 100 entries.
+    fn started(here: u64, voters: u64) -> LoneStart {
+        let ids = || (1..=voters).map(ReplicaId::from);
+        let nodes: BTreeMap<_, _> = ids().map(|id| (id, ReplicaNode::default())).collect();
+        let membership = Membership::new(vec![ids().collect()], nodes).expect("is valid");
+        let start = LoneStart::default();
+        start.begin(membership, (1..=here).map(|id| (id.into(), 100)).collect());
+        start
+    }
+
+    fn claim(id: u64, index: u64) -> Claim {
+        Claim { id: id.into(), term: 1, index }
+    }
+
+    fn refuted(start: &LoneStart, claim: Claim) -> Vec<ReplicaId> {
+        start.refute(&[claim]).into_keys().collect()
+    }
+
+    #[test]
+    fn only_a_later_entry_that_cannot_be_from_here_refutes_a_majority() {
+        assert!(!started(1, 3).is_in_doubt());
+        let start = started(2, 3);
+        assert_eq!(refuted(&start, claim(1, 100)), []);
+        assert_eq!(refuted(&start, claim(1, 101)), [1.into()], "the second may have lagged");
+        assert_eq!(refuted(&start, claim(3, 101)), [1.into(), 2.into()]);
+        assert_eq!(refuted(&started(3, 3), claim(1, 101)).len(), 3);
+        start.contact(3.into());
+        assert_eq!(refuted(&start, claim(3, 101)), []);
+    }
+
+    #[test]
+    fn no_later_entry_is_reported_until_another_process_has_one() {
+        let start = started(1, 1);
+        let reported = || {
+            let mut claims = [claim(1, 150)];
+            start.understate(&mut claims);
+            claims[0].index
+        };
+        start.agreed(100);
+        assert_eq!(reported(), 100);
+        start.agreed(101);
+        assert_eq!(reported(), 150);
+        assert_eq!(refuted(&start, claim(1, 150)), []);
+    }
+}
