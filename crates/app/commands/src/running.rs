@@ -46,11 +46,15 @@ pub fn socket_dir(meta: Option<&Path>, drives: &[PathBuf]) -> Option<PathBuf> {
     let named = meta.map(Path::to_owned).into_iter().chain(inside);
     let named: Vec<_> = named.filter_map(|dir| absolute(&dir).ok()).collect();
     let registered = server_of(&named).into_iter().flat_map(|it| [it.meta, it.socket_dir]);
-    registered.chain(named).find(|dir| {
-        let (dir, (sender, answer)) = (dir.clone(), mpsc::channel());
-        drop(on_thread("probe", move || sender.send(is_listening(&dir))));
-        answer.recv_timeout(PROBE_PATIENCE).unwrap_or(false)
-    })
+    registered.chain(named).find(|dir| probe(dir, is_listening))
+}
+
+/// Whether `test` holds for a path, whose disk may hang.
+pub(crate) fn probe(path: &Path, test: fn(&Path) -> bool) -> bool {
+    let path = path.to_owned();
+    let (sender, answer) = mpsc::channel();
+    drop(on_thread("probe", move || sender.send(test(&path))));
+    answer.recv_timeout(PROBE_PATIENCE).unwrap_or(false)
 }
 
 /// The registered server that has, or had, a socket in one of `dirs`. Touches no drive.

@@ -1,6 +1,6 @@
 //! The options that name a store to commands other than `serve` and `dev`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::bail;
@@ -140,7 +140,7 @@ impl StoreArgs {
                 // In MinIO's dialect, a drive lies in a folder of its volume.
                 let drive = |path: &PathBuf| {
                     Some(path.join(container::DRIVE_FOLDER))
-                        .filter(|it| it.is_dir())
+                        .filter(|it| running::probe(it, Path::is_dir))
                         .unwrap_or(path.clone())
                 };
                 let data = self.data.iter().map(|path| absolute(&drive(path)));

@@ -87,7 +87,7 @@ struct Sight {
     found: Found,
     /// Whether that is the very directory that the open store has, and has had all the time.
     is_ours: bool,
-    /// Whether the directory of everything is there.
+    /// With `dev`, whether the directory of everything is there.
     has_home: bool,
 }
 
@@ -226,10 +226,12 @@ impl Watched {
     fn look(&mut self, shared: &Shared, now: Duration) {
         let (maker, path, home) = (shared.maker.clone(), self.path.clone(), shared.home.clone());
         let store = shared.carrier.store_of(self.id);
+        let is_dev = shared.is_dev;
         let looked = on_thread("drive-look", move || Sight {
             found: look_at(maker.disk(), &path),
             is_ours: store.is_some_and(|store| !store.is_lost() && store.is_in_place()),
-            has_home: maker.disk().exists(&home).unwrap_or(false),
+            // The home may be on another disk, whose hanging is no fault of this one.
+            has_home: is_dev && maker.disk().exists(&home).unwrap_or(false),
         });
         self.task = Some((Task::Look(looked), now));
     }
@@ -241,7 +243,7 @@ impl Watched {
         // When all drives vanish together, those whose look is late are still in service. They do not count.
         let others = shared.confirmed_at > self.lost_at
             && shared.carrier.drives().iter().any(|id| *id != self.id);
-        let heals = shared.is_dev && sight.has_home && others;
+        let heals = sight.has_home && others;
         shared.orders.expire(self.id, now);
         let may_refill = heals || shared.orders.may_refill(self.id);
         let is_attached = shared.carrier.store_of(self.id).is_some();

@@ -16,6 +16,7 @@ use runtime::Runtime;
 use runtime::disk::{Disk, Lock, Space};
 use types::{DriveId, RefillId};
 
+use crate::hang_watch::{HangWatch, WatchedCall};
 use crate::{DriveState, DriveStatus, ShardError, StoreOptions};
 
 /// The file system is asked for its room, and whether it is there, again after this long, or after
@@ -56,6 +57,9 @@ pub(crate) struct Drive {
     pub(crate) identity_lock: Mutex<()>,
     suspect: AtomicBool,
     read_failures: Mutex<ReadFailures>,
+    /// Apart from the looks, because the kernel's caches may answer those while no write ends.
+    writes: HangWatch,
+    looks: HangWatch,
     closed: AtomicBool,
     /// Its directory is not at its place any more.
     lost: AtomicBool,
@@ -134,6 +138,8 @@ impl Drive {
             identity_lock: Mutex::default(),
             suspect: AtomicBool::new(false),
             read_failures: Mutex::default(),
+            writes: HangWatch::default(),
+            looks: HangWatch::default(),
             closed: AtomicBool::new(false),
             lost: AtomicBool::new(false),
             lock: RwLock::new(Some(Arc::from(lock))),
@@ -333,6 +339,7 @@ impl Drive {
 
     /// Asks the file system how much room there is, and whether the drive is still at its place. May wait.
     pub(crate) fn look(&self) {
+        let _watched = self.looks.begin(&*self.runtime.clock);
         let _alone = self.look_lock.lock();
         let (at, written) = (self.runtime.clock.monotonic(), self.written.load(Ordering::Relaxed));
         let space = self.disk.space(&self.dir);
@@ -360,10 +367,20 @@ impl Drive {
         }
     }
 
+    /// To be held while a shard is written or synced.
+    pub(crate) fn watch_write(&self) -> WatchedCall<'_> {
+        self.writes.begin(&*self.runtime.clock)
+    }
+
+    fn hangs(&self) -> bool {
+        let clock = &*self.runtime.clock;
+        self.writes.hangs(clock) || self.looks.hangs(clock)
+    }
+
     pub(crate) fn status(&self) -> DriveStatus {
         let (space, refused) = (self.space(), self.refused.load(Ordering::Relaxed));
         let room = self.room_in(space);
-        let state = if self.closed.load(Ordering::SeqCst) {
+        let state = if self.closed.load(Ordering::SeqCst) || self.hangs() {
             DriveState::Away
         } else if self.is_suspect() {
             DriveState::Suspect

@@ -14,6 +14,7 @@ mod drive;
 mod error;
 mod files;
 pub mod frame;
+mod hang_watch;
 mod history;
 mod identity;
 mod options;

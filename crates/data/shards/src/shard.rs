@@ -108,7 +108,7 @@ pub enum DriveState {
     Suspect,
     /// Over the high watermark; it serves reads and deletes and takes no new shards.
     Full,
-    /// Not there.
+    /// Not there, or its disk hangs.
     Away,
 }
 

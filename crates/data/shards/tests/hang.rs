@@ -305,3 +305,20 @@ async fn a_large_shard_that_was_deleted_while_it_was_committed_does_not_appear()
         put(&store, &header).await.expect("it can be written again");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_drive_is_away_for_as_long_as_its_writes_hang() {
+    let (store, gate, _, clock) = timed_store();
+    gate.set_shut(true);
+    let hanging = tokio::spawn({
+        let store = store.clone();
+        async move { put_held(&store, shard(1, 1, 1000), Arc::default()).await }
+    });
+    gate.wait_for(1);
+    assert_eq!(store.status().state, DriveState::Up);
+    clock.advance(Duration::from_secs(10));
+    assert_eq!(store.status().state, DriveState::Away);
+    gate.set_shut(false);
+    hanging.await.expect("ends").expect("is written");
+    assert_eq!(store.status().state, DriveState::Up);
+}

@@ -171,6 +171,7 @@ impl LargeFile {
 
     fn sync(&self, output: &Output) -> Result<(), ShardError> {
         self.files.early_sync.begin_sync();
+        let _watched = self.files.drive.watch_write();
         let synced = output.file.sync();
         synced.map_err(|error| self.files.drive.write_failed("sync", &output.path, &error))
     }
@@ -200,6 +201,7 @@ impl LargeFile {
         if output.written + bytes > output.allocated {
             self.preallocate(output);
         }
+        let _watched = self.files.drive.watch_write();
         write_direct(output.file.as_ref(), &blocks, output.written)
             .map_err(|error| self.files.drive.write_failed("write", &output.path, &error))?;
         output.written += bytes;

@@ -285,7 +285,10 @@ impl Appender {
         let group = Group::new(&open.segment, open.tail, shards, deletes);
         let path = segment_path(&self.drive.dir, open.segment.number());
         let frames = puts.iter().map(|put| &put.frames[..]);
-        match group.write(&*open.file, &path, open.tail, &mut open.prepared, frames) {
+        let watched = self.drive.watch_write();
+        let written = group.write(&*open.file, &path, open.tail, &mut open.prepared, frames);
+        drop(watched);
+        match written {
             Ok(true) => {
                 if let Err(error) = self.drive.check_in_place() {
                     self.abandon(open, group.entries);
