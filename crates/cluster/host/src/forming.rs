@@ -299,8 +299,12 @@ pub fn check_empty(disk: &Arc<dyn Disk>, data: &[PathBuf], meta: &Path) -> anyho
         );
     }
     for dir in data {
-        if look_at(disk, dir) != Found::Empty {
-            bail!("{} is not empty: a machine joins with empty drives", dir.display());
+        match look_at(disk, dir) {
+            Found::Empty => {}
+            Found::Unreadable(why) => bail!("{} cannot be read: {why}", dir.display()),
+            Found::Drive(_) | Found::Other(_) => {
+                bail!("{} is not empty: a machine joins with empty drives", dir.display())
+            }
         }
     }
     Ok(())

@@ -166,7 +166,7 @@ impl Directory {
     }
 
     /// Whether a node with a valid certificate may call. One that has joined just now is not known yet; before the records
-    /// were read, only those are let in that were nodes at the last start.
+    /// were read, only those are let in that were nodes at the last start, or that one of those hears now.
     pub(crate) fn admits(&self, node: NodeId) -> bool {
         let known = self.known();
         match &known.shut_out {
@@ -205,8 +205,10 @@ impl Membership for Directory {
         self.addresses().into_keys().collect()
     }
 
+    /// Only an admitted peer can tell of a node. A node that joined while this one was off may lead the metadata, so it must
+    /// be heard of before the records can be read.
     fn admits(&self, node: NodeId) -> bool {
-        Self::admits(self, node)
+        !self.known().is_shut_out(node)
     }
 
     fn link(&self, node: NodeId) -> Option<Arc<dyn Link>> {
@@ -252,5 +254,33 @@ impl Line for OverCall {
 
     async fn receive(&mut self) -> Result<Option<Bytes>, String> {
         self.0.receive().await.map_err(|error| error.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use runtime::SimClock;
+
+    use super::*;
+
+    #[test]
+    fn a_node_that_joined_meanwhile_is_admitted_once_a_peer_hears_it() {
+        let directory = Directory::new(Arc::new(SimClock::default()));
+        let [own, new] = [1, 2].map(NodeId::new);
+        assert!(!directory.admits(new));
+        assert!(Membership::admits(&directory, new), "the gossip keeps what it hears of it");
+        let facts = BTreeMap::from([(URL.to_owned(), "grpc://10.0.0.2:7400".to_owned())]);
+        let status = NodeStatus {
+            is_alive: true,
+            silent_for: Some(Duration::ZERO),
+            incarnation: 1,
+            facts: net::Facts::new(facts).expect("are few"),
+        };
+        directory.hear(own, &BTreeMap::from([(new, status)]));
+        assert!(directory.admits(new));
+        directory.replace(BTreeMap::new(), Some([new].into()));
+        assert!(!directory.admits(new) && !Membership::admits(&directory, new));
     }
 }
