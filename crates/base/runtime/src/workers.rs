@@ -263,7 +263,10 @@ impl Desk {
         inner.samples.note(now, done);
         let (doing, rest) = match outcome {
             Ok(Progress::More) => return None,
-            Ok(Progress::Idle(rest)) => (Doing::IdleUntil(now + rest), rest),
+            Ok(Progress::Idle(rest)) => {
+                let end = end_of_rest(now, rest);
+                (Doing::IdleUntil(end), end - now)
+            }
             Err(error) => {
                 // One that fails in the same way again and again is told of once.
                 if inner.last_error.as_ref().is_none_or(|(_, last)| *last != error) {
@@ -315,6 +318,13 @@ impl Inner {
             (self.doing, self.since) = (doing, clock.now());
         }
     }
+}
+
+/// Workers that poll wake together, on the full second, so that their reads of the metadata share one call to its leader. That
+/// may shorten a rest, so only whole seconds count: a rest that was computed, as by a throttle, stays as it is.
+fn end_of_rest(now: Duration, rest: Duration) -> Duration {
+    let is_polling = !rest.is_zero() && rest.subsec_nanos() == 0;
+    if is_polling { Duration::from_secs(now.as_secs()) + rest } else { now + rest }
 }
 
 /// One step. A panic in it is a failure like any other, and the worker is not lost.

@@ -220,3 +220,12 @@ fn samples_do_not_pile_up() {
     let rate = samples.rate(Duration::from_secs(10_000), 30_000);
     assert!((rate - 3.0).abs() < 0.2, "{rate}");
 }
+
+#[test]
+fn workers_that_poll_wake_together_and_never_late() {
+    let ms = Duration::from_millis;
+    assert_eq!(end_of_rest(ms(5_010), ms(1_000)), ms(6_000));
+    assert_eq!(end_of_rest(ms(4_300), ms(2_000)), ms(6_000));
+    assert_eq!(end_of_rest(ms(4_300), ms(1_234)), ms(5_534));
+    assert_eq!(end_of_rest(ms(4_300), ms(0)), ms(4_300));
+}
