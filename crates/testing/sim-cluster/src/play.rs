@@ -89,7 +89,7 @@ async fn play(site: &Rc<Site>) -> Checked {
     let clients = Clients::new(site.clone());
     let weather = Weather::new(site.clone());
     let operator = Operator::new(site, &weather, &clients);
-    form(site, &clients).await?;
+    form(site, &clients, &operator).await?;
 
     let winds = join_all((0..site.dice.one_of(&[1, 1, 2, 3])).map(|_| weather.blow(&clients)));
     let storm = async {
@@ -134,7 +134,7 @@ async fn within(
     Ok(())
 }
 
-async fn form(site: &Rc<Site>, clients: &Clients) -> Checked {
+async fn form(site: &Rc<Site>, clients: &Clients, operator: &Operator<'_>) -> Checked {
     const CHECK: &str = "a cluster forms";
     const FORMING_TIME: Duration = Duration::from_secs(60);
 
@@ -142,13 +142,12 @@ async fn form(site: &Rc<Site>, clients: &Clients) -> Checked {
     for drives in &site.plan.drives {
         site.add_server(*drives, site.plan.starts_on_former_release).put_into_service(site);
     }
+    if site.dice.happens(0.3) {
+        site.world.timeout(FORMING_TIME, operator.snapshot_founder()).await;
+    }
     let all_are_ready = async || {
         for server in site.servers() {
-            if server
-                .admin(site, Request::new("GET", "/readyz"))
-                .await
-                .is_none_or(|it| it.status != 200)
-            {
+            if !server.is_ready(site).await {
                 return Ok(Err(format!("{server} is not ready")));
             }
         }

@@ -20,6 +20,7 @@ pub(crate) const RARE_PATHS: &[RarePath] = &[
     path("a follower gets a snapshot", "gets a snapshot"),
     path("a leader with a hanging disk hands over", "the disk of the leader hangs"),
     path("a machine restarts after it was cut off", "cut off from the others: starting again"),
+    path("a majority finds that it is an old copy", "it is an old copy"),
     path("a replica moves off its drive", "a metadata replica has moved away from its drive"),
     path("a replica stops because its disk fails or leaves", "a metadata replica has stopped"),
     path("a replica that is lost is set aside", "a lost metadata replica was set aside"),

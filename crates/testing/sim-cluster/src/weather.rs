@@ -121,6 +121,14 @@ impl Weather {
         FrozenWeather(self)
     }
 
+    /// Waits for a moment without faults.
+    pub(crate) async fn freeze_when_calm(&self) -> FrozenWeather<'_> {
+        while !self.is_calm() {
+            self.site.sleep(LOOK).await;
+        }
+        self.freeze(Duration::ZERO).await
+    }
+
     pub(crate) fn is_calm(&self) -> bool {
         self.active.borrow().is_empty()
     }

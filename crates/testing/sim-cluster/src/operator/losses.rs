@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::{Operator, Removal};
 use crate::Checked;
+use crate::http::Request;
 use crate::service::{self, ServiceDemand};
 use crate::site::{Drive, Outage, Server, StopKind};
 use crate::weather::listed;
@@ -26,16 +27,6 @@ enum PermittedLoss {
 }
 
 impl Operator<'_> {
-    pub(super) fn take_snapshots(&self) {
-        let world = &self.site.world;
-        for server in self.site.servers() {
-            server.root_snapshot.replace(Some(world.snapshot(server.root)));
-            for drive in server.drives() {
-                drive.snapshot.replace(Some(world.snapshot(drive.disk())));
-            }
-        }
-    }
-
     /// Asks whether something may be lost, and takes it. Returns `None` if the answer is no.
     async fn take(
         &self,
@@ -50,8 +41,12 @@ impl Operator<'_> {
         let deadline = self.site.world.now() + patience;
         let mut loss = ask().await;
         while loss.is_none() && self.site.world.now() < deadline && !self.weather.has_ended() {
+            let is_final = self.is_healthy().await;
             self.site.sleep_up_to(ASKING_PAUSE).await;
             loss = ask().await;
+            if is_final {
+                break;
+            }
         }
         let demand = match loss {
             None => ServiceDemand::Ready,
@@ -66,6 +61,10 @@ impl Operator<'_> {
         }
         service::check(self.site, self.clients, demand).await?;
         Ok(loss)
+    }
+
+    async fn is_healthy(&self) -> bool {
+        self.site.running_server().ask(self.site, "/health").await["status"] == "healthy"
     }
 
     async fn stop_if_permitted(&self, server: &Rc<Server>) -> Option<PermittedLoss> {
@@ -131,7 +130,8 @@ impl Operator<'_> {
                 server.end_outage(site, outage);
             }
             Some(PermittedLoss::Drives(drives)) => {
-                for drive in drives {
+                // The fate of one drive may be that of its machine.
+                for drive in drives.into_iter().filter(|it| site.owner(it).is_in_service()) {
                     self.settle_drive(drive).await?;
                 }
             }
@@ -149,6 +149,7 @@ impl Operator<'_> {
         let site = self.site;
         let server = site.owner(&drive);
         let snapshot = drive.snapshot.borrow().clone();
+        let mut scrubs = false;
         let fate = match (site.dice.index(8), snapshot) {
             (0 | 1, _) => return self.replace_drive(&drive).await,
             (2, _) if server.drives().len() > 1 && site.drives().len() > self.drives_min() => {
@@ -163,6 +164,7 @@ impl Operator<'_> {
             }
             (5, _) => {
                 self.rot(&drive);
+                scrubs = site.dice.happens(0.5);
                 "a drive returns with flipped bits"
             }
             _ => "a drive returns",
@@ -170,14 +172,24 @@ impl Operator<'_> {
         site.timeline.step(format_args!("{fate}: {drive}"));
         site.timeline.count(fate);
         drive.plug_in(site);
+        if scrubs {
+            // The server needs a moment to find the drive.
+            site.sleep(NOTICE_TIME).await;
+            server.admin(site, Request::new("POST", "/workers/scrub/run")).await;
+        }
         Ok(())
     }
 
     fn rot(&self, drive: &Rc<Drive>) {
         let site = self.site;
         for _ in 0..site.dice.within(1..=4) {
-            let files = site.world.files(drive.disk()).into_iter();
-            let Some(file) = site.dice.pick(files.filter(|it| it.allocated_bytes > 0)) else {
+            // Most files are the metadata's, and most bytes are shards.
+            let spares_metadata = site.dice.happens(0.6);
+            let mut files = site.world.files(drive.disk());
+            files.retain(|it| {
+                it.allocated_bytes > 0 && !(spares_metadata && it.path.starts_with("/meta"))
+            });
+            let Some(file) = site.dice.pick(files) else {
                 break;
             };
             let offset = site.world.rot(drive.disk(), &file.path).unwrap_or_default();
@@ -190,49 +202,51 @@ impl Operator<'_> {
     async fn replace_drive(&self, drive: &Rc<Drive>) -> Checked {
         let site = self.site;
         let server = site.owner(drive);
-        let id = self.look_up(drive, "id").await?;
         site.timeline.step(format_args!("{drive} gets an empty disk"));
         site.timeline.count("a drive is replaced");
         drive.exchange(site);
         drive.is_accepted_empty.set(true);
         drive.plug_in(site);
-        self.until(&format!("for the replacement of {drive}"), async || {
+        let goal = format!("for the replacement of {drive}");
+        let has_identity = self.until(&goal, async || {
             if site.world.read_file(server.machine, &format!("{drive}/drive.json")).is_some() {
                 drive.is_accepted_empty.set(false);
-                return Ok(());
+                return Ok(true);
             }
+            if server.refusal().is_some_and(|why| why.contains("no lost drive was there")) {
+                return Ok(false);
+            }
+            let entry = self.entry(&server, drive).await?.ok_or("it is not listed")?;
+            let id = entry["id"].as_str().unwrap_or_default();
             Err(self.run(&server, &format!("drive replace {id}")).await.errors)
-        })
-        .await
+        });
+        if has_identity.await? { Ok(()) } else { Box::pin(self.replace_machine(&server)).await }
+    }
+
+    async fn replace_machine(&self, server: &Server) -> Checked {
+        let site = self.site;
+        let drives = server.drives();
+        site.timeline.step(format_args!("{server} is destroyed"));
+        site.timeline.count("a machine is replaced");
+        server.scrap(site);
+        let id = self.look_up(&drives[0], "node").await?;
+        self.join(drives.len()).await?;
+        self.remove(Removal::Machine(&id, None), true).await
     }
 
     /// Decides the fate of a machine that is off.
     async fn settle_machine(&self, server: Rc<Server>, outage: Outage) -> Checked {
         let site = self.site;
-        let drives = server.drives();
-        let disks =
-            drives.iter().map(|drive| Some((drive.disk(), drive.snapshot.borrow().clone()?)));
-        let root = server.root_snapshot.borrow().clone().map(|image| (server.root, image));
-        let snapshots: Option<Vec<_>> = disks.chain([root]).collect();
-        let fate = match (site.dice.index(4), snapshots) {
-            (0, _) if !server.is_gateway => {
-                site.timeline.step(format_args!("{server} is destroyed"));
-                site.timeline.count("a machine is replaced");
-                server.scrap(site);
-                let id = self.look_up(&drives[0], "node").await?;
-                self.join(drives.len()).await?;
-                return self.remove(Removal::Machine(&id, None), true).await;
+        match site.dice.index(4) {
+            0 if !server.is_gateway => return self.replace_machine(&server).await,
+            1 | 2 if self.has_snapshots(&server) => {
+                self.roll_back_machine(&server, outage).await;
+                return Ok(());
             }
-            (1 | 2, Some(snapshots)) => {
-                snapshots
-                    .into_iter()
-                    .for_each(|(disk, image)| site.world.restore_disk(disk, image));
-                "a machine returns in an earlier state"
-            }
-            _ => "a machine returns",
-        };
-        site.timeline.step(format_args!("{fate}: {server}"));
-        site.timeline.count(fate);
+            _ => {}
+        }
+        site.timeline.step(format_args!("a machine returns: {server}"));
+        site.timeline.count("a machine returns");
         server.end_outage(site, outage);
         Ok(())
     }

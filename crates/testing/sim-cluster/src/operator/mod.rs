@@ -3,6 +3,7 @@
 mod growth;
 mod losses;
 mod restores;
+mod snapshots;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -72,7 +73,10 @@ impl<'a> Operator<'a> {
     /// Does one job after the other, until the faults have ended.
     pub(crate) async fn work(&self) -> Checked {
         let dice = &self.site.dice;
-        self.take_snapshots();
+        // The replicas of the metadata spread in the first seconds.
+        self.site.sleep(Duration::from_secs(dice.one_of(&[0, 5]))).await;
+        let servers = self.site.servers().into_iter();
+        self.snapshot(servers.filter(|it| it.root_snapshot.borrow().is_none()).collect()).await;
         // As with the faults, each run has only some kinds of job.
         let mut jobs: Vec<OperatorJob> = JOBS.into_iter().filter(|_| dice.happens(0.4)).collect();
         jobs.extend(vec![OperatorJob::TryLoss; 1 + jobs.len() / 2]);
@@ -84,7 +88,7 @@ impl<'a> Operator<'a> {
                 OperatorJob::AddMachine => self.add_machine().await?,
                 OperatorJob::RetireMachine => self.retire_machine().await?,
                 OperatorJob::BackUpOrRestore => self.back_up_or_restore().await?,
-                OperatorJob::TakeSnapshots => self.take_snapshots(),
+                OperatorJob::TakeSnapshots => self.take_snapshots().await,
                 OperatorJob::TryLoss => self.try_loss().await?,
             }
             self.site.sleep_up_to(Duration::from_secs(4)).await;
@@ -127,6 +131,10 @@ impl<'a> Operator<'a> {
             }
             if self.weather.has_ended() {
                 self.restart_suspect_drives().await;
+            }
+            let rotten = self.rotten.borrow().clone();
+            if rotten.is_some_and(|drive| self.site.owner(&drive).refusal().is_some()) {
+                Box::pin(self.replace_rotten_drive()).await?;
             }
             let pause = (world.now() - began) / 5;
             self.site.sleep(pause.clamp(Duration::from_millis(500), Duration::from_secs(5))).await;

@@ -1,7 +1,6 @@
 //! Backups under load, and restores as docs/operate/backup-restore.md describes.
 
 use std::ops::Range;
-use std::time::Duration;
 
 use futures::future::join_all;
 
@@ -51,14 +50,7 @@ impl Operator<'_> {
     async fn restore(&self, backup: SavedBackup) -> Checked {
         let site = self.site;
         // The command writes replicas to the drives, so the operator waits until they work.
-        let frozen = loop {
-            let frozen = self.weather.freeze(Duration::ZERO).await;
-            if self.weather.is_calm() {
-                break frozen;
-            }
-            drop(frozen);
-            site.sleep(Duration::from_millis(300)).await;
-        };
+        let frozen = self.weather.freeze_when_calm().await;
         site.timeline.step("the clients and all machines stop for a restore");
         self.clients.set_state(ClientState::Waiting).await;
         let servers = site.servers();
@@ -83,7 +75,7 @@ impl Operator<'_> {
         self.insist(Some(first), "recover --yes").await?;
         self.clients.set_state(ClientState::Working).await;
         self.insist(Some(first), "meta reconcile --yes").await?;
-        self.take_snapshots();
+        self.take_snapshots().await;
         Ok(())
     }
 

@@ -31,6 +31,10 @@ pub(crate) struct Server {
     pub(crate) root: DiskId,
     /// An earlier state of the root disk, of the same moment as those of the drives.
     pub(crate) root_snapshot: RefCell<Option<DiskImage>>,
+    /// Whether the machine may have held a majority of the metadata replicas at its snapshot.
+    pub(crate) may_snapshot_lead_alone: Cell<bool>,
+    /// The last words of its last server, if that has ended with an error.
+    refusal: RefCell<Option<String>>,
     pub(crate) zone: Option<usize>,
     pub(crate) is_gateway: bool,
     runs_former_release: Cell<bool>,
@@ -85,6 +89,8 @@ impl Site {
             machine,
             root,
             root_snapshot: RefCell::default(),
+            may_snapshot_lead_alone: Cell::new(true),
+            refusal: RefCell::default(),
             zone: index.checked_rem(self.plan.zones),
             is_gateway: drives == 0,
             runs_former_release: Cell::new(false),
@@ -241,6 +247,11 @@ impl Server {
         self.process.get().is_some() && self.outages.borrow().is_empty()
     }
 
+    /// The error with which the server has ended, while it waits for its next start.
+    pub(crate) fn refusal(&self) -> Option<String> {
+        self.refusal.borrow().clone().filter(|_| self.process.get().is_none())
+    }
+
     pub(crate) fn has_power(&self) -> bool {
         !self.outages.borrow().contains(&StopKind::PowerCut)
     }
@@ -295,7 +306,9 @@ impl Server {
             return;
         }
         self.process.set(None);
-        if exit != ProcessExit::Signal(libc::SIGKILL) && exit != ProcessExit::Code(0) {
+        let has_failed = exit != ProcessExit::Signal(libc::SIGKILL) && exit != ProcessExit::Code(0);
+        let former = self.refusal.replace(has_failed.then(|| last_line.clone()));
+        if has_failed && former.as_ref() != Some(&last_line) {
             site.timeline.step(format_args!("{self} ends with {exit:?}: {last_line:.300}"));
         }
         site.sleep(RESTART_PAUSE).await;
@@ -351,6 +364,10 @@ impl Server {
         let request = request.header("authorization", format!("Bearer {ADMIN_TOKEN}"));
         let to = SocketAddrV4::new(address(self.index), ADMIN_PORT);
         request.send(&site.world, site.office, to).await.ok().filter(|response| response.is_whole)
+    }
+
+    pub(crate) async fn is_ready(&self, site: &Site) -> bool {
+        self.admin(site, Request::new("GET", "/readyz")).await.is_some_and(|it| it.status == 200)
     }
 
     /// The reply of the admin API to a GET, whatever its status; null without one.

@@ -1,0 +1,74 @@
+//! Snapshots of whole machines, as a hypervisor takes them, and the return to one.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use sim_linux::{DiskId, DiskImage};
+
+use super::Operator;
+use crate::site::{Outage, Server};
+
+/// The time in which a machine that has started on an old image meets the others.
+const MEETING_TIME: Duration = Duration::from_secs(10);
+
+impl Operator<'_> {
+    pub(super) async fn take_snapshots(&self) {
+        self.snapshot(self.site.servers()).await;
+    }
+
+    /// Takes a snapshot of the first machine as soon as it serves, which is often before the others have joined.
+    pub(crate) async fn snapshot_founder(&self) {
+        let site = self.site;
+        let founder = site.servers()[0].clone();
+        while !founder.is_ready(site).await {
+            site.sleep(Duration::from_millis(50)).await;
+        }
+        self.snapshot(vec![founder]).await;
+    }
+
+    pub(super) async fn snapshot(&self, servers: Vec<Rc<Server>>) {
+        let site = self.site;
+        let health = site.running_server().ask(site, "/health").await;
+        let spare_machines = health["metadata"]["machines_may_be_lost_now"].as_u64();
+        for server in servers {
+            server.may_snapshot_lead_alone.set(spare_machines.is_none_or(|count| count == 0));
+            server.root_snapshot.replace(Some(site.world.snapshot(server.root)));
+            for drive in server.drives() {
+                drive.snapshot.replace(Some(site.world.snapshot(drive.disk())));
+            }
+        }
+    }
+
+    pub(super) fn has_snapshots(&self, server: &Server) -> bool {
+        images_of(server).is_some()
+    }
+
+    /// Starts a machine that is off from its snapshots. One that may hold a majority of the metadata replicas must reach the
+    /// others then, as docs/operate/health.md demands.
+    pub(super) async fn roll_back_machine(&self, server: &Rc<Server>, outage: Outage) {
+        let site = self.site;
+        let leads_alone = server.may_snapshot_lead_alone.get();
+        let calm = if leads_alone { Some(self.weather.freeze_when_calm().await) } else { None };
+        for (disk, image) in images_of(server).into_iter().flatten() {
+            site.world.restore_disk(disk, image);
+        }
+        let fate = match leads_alone {
+            true => "a machine returns in a state in which it may lead alone",
+            false => "a machine returns in an earlier state",
+        };
+        site.timeline.step(format_args!("{fate}: {server}"));
+        site.timeline.count(fate);
+        server.end_outage(site, outage);
+        if calm.is_some() {
+            site.sleep(MEETING_TIME).await;
+        }
+    }
+}
+
+/// `None` if a disk of the machine has no snapshot.
+fn images_of(server: &Server) -> Option<Vec<(DiskId, DiskImage)>> {
+    let drives = server.drives();
+    let disks = drives.iter().map(|drive| Some((drive.disk(), drive.snapshot.borrow().clone()?)));
+    let root = server.root_snapshot.borrow().clone().map(|image| (server.root, image));
+    disks.chain([root]).collect()
+}
