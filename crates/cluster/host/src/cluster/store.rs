@@ -243,7 +243,7 @@ impl Opener<'_> {
             raft.clone(),
             self.disk.clone(),
             self.runtime.clock.clone(),
-            wanted,
+            metadata::ReplicaCount { wanted, is_fixed: self.wishes.replicas.is_some() },
             drives,
         );
         new.iter().for_each(|drive| raft.replace(*drive));

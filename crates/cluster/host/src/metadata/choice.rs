@@ -152,7 +152,7 @@ pub fn wanted(drives: usize, asked: Option<usize>) -> Result<usize, Unclear> {
 }
 
 /// Without a wish.
-fn recommended(drives: usize) -> usize {
+pub(super) fn recommended(drives: usize) -> usize {
     if drives < REPLICAS_FROM_DRIVES {
         return 1;
     }

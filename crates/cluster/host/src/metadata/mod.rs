@@ -39,7 +39,7 @@ pub use marker::{Engine, MARKER, Marker, NotMarked, read_file};
 pub(crate) use marker::{remove as remove_marker, write_file};
 pub use outside::Outside;
 pub use owner::SessionOwner;
-pub use replicas::{Keeper, replica_dir};
+pub use replicas::{Keeper, ReplicaCount, replica_dir};
 pub(crate) use replicas::{REPLICA, site_of};
 pub use survey::set_aside;
 pub(crate) use survey::{Survey, Which};

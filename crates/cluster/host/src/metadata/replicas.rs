@@ -16,6 +16,8 @@ use types::{DriveId, NodeId};
 
 use crate::places::META_INSIDE;
 
+use super::choice::recommended;
+
 /// How long the engine has to stop the replica of a drive that was lost, before it is told that the drive is back.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// How often it is asked whether it has.
@@ -41,27 +43,39 @@ pub(crate) fn site_of(layout: &Layout, drive: &Drive) -> Option<Site> {
     })
 }
 
+/// The number of replicas at the start.
+#[derive(Clone, Copy)]
+pub struct ReplicaCount {
+    /// How many there are to be.
+    pub wanted: usize,
+    /// Whether an operator has chosen it; otherwise it follows the number of drives.
+    pub is_fixed: bool,
+}
+
 /// See the module.
 pub struct Keeper {
     raft: Arc<Raft>,
     disk: Arc<dyn Disk>,
     clock: Arc<dyn Clock>,
     wanted: AtomicUsize,
+    /// Whether `--metadata-replicas` has set their number.
+    is_fixed: bool,
     /// All drives of this process; those in service with their directories.
     places: Mutex<BTreeMap<DriveId, Option<(NodeId, PathBuf)>>>,
 }
 
 impl Keeper {
-    /// Over replicas that are open; `wanted` of them, on these drives. Those without a directory are away.
+    /// Over replicas that are open, on these drives. Those without a directory are away.
     pub fn new(
         raft: Arc<Raft>,
         disk: Arc<dyn Disk>,
         clock: Arc<dyn Clock>,
-        wanted: usize,
+        count: ReplicaCount,
         drives: impl IntoIterator<Item = (DriveId, Option<(NodeId, PathBuf)>)>,
     ) -> Self {
-        let (places, wanted) = (Mutex::new(drives.into_iter().collect()), AtomicUsize::new(wanted));
-        let keeper = Self { raft, disk, clock, wanted, places };
+        let places = Mutex::new(drives.into_iter().collect());
+        let wanted = AtomicUsize::new(count.wanted);
+        let keeper = Self { raft, disk, clock, wanted, is_fixed: count.is_fixed, places };
         keeper.tell();
         keeper
     }
@@ -78,9 +92,12 @@ impl Keeper {
         self.tell();
     }
 
-    /// Moves replicas off the drives that are leaving `layout` or have left it, and onto faster ones. For a machine
-    /// without peers.
+    /// Moves replicas off the drives that are leaving `layout` or have left it, and onto faster ones, and adapts
+    /// their number. For a machine without peers.
     pub(crate) fn follow(&self, layout: &Layout) {
+        if !self.is_fixed {
+            self.wanted.store(recommended(layout.drives.len()), Ordering::Relaxed);
+        }
         self.raft.set_sites(layout.drives.iter().filter_map(|it| site_of(layout, it)).collect());
         // A lost drive that has left the layout never returns, so its replica must not keep its vote.
         let mut places = self.places.lock().unwrap_or_else(PoisonError::into_inner);

@@ -166,7 +166,7 @@ impl Directory {
     }
 
     /// Whether a node with a valid certificate may call. One that has joined just now is not known yet; before the records
-    /// were read, only those are let in that were nodes at the last start, or that one of those hears now.
+    /// were read, only those are let in that were nodes at the last start, or that one of those reaches now.
     pub(crate) fn admits(&self, node: NodeId) -> bool {
         let known = self.known();
         match &known.shut_out {
