@@ -98,7 +98,7 @@ async fn play(site: &Rc<Site>) -> Checked {
         weather.end();
     };
     let faults = async {
-        futures::join!(winds, storm);
+        futures::join!(winds, storm, weather.hold_worker());
         weather.resume_workers().await;
         Ok(())
     };

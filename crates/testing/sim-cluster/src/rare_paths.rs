@@ -15,6 +15,7 @@ pub(crate) const RARE_PATHS: &[RarePath] = &[
     path("a blob is encoded again", "a blob was encoded again"),
     path("a blob is written again for fewer drives", "it is written again for those that are left"),
     path("a commit has an unknown outcome", "the outcome of a commit is not known"),
+    path("a commit is in doubt, and is proposed again", "a proposal is in doubt"),
     path("a drive becomes suspect", "the drive is suspect"),
     path("a drive is refilled", "a drive has all its shards again"),
     path("a follower gets a snapshot", "gets a snapshot"),

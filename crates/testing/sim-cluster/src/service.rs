@@ -51,6 +51,8 @@ impl MachineProbe {
                 .admin(site, Request::new("GET", "/readyz"))
                 .await
                 .filter(|it| it.status == 200);
+            // The answer of 0.4 promises less.
+            let response = response.filter(|_| !server.runs_former_program(site));
             response.map(|it| it.json()["takes_writes"] == true)
         };
         let before = readiness().await;

@@ -98,6 +98,21 @@ impl Weather {
         }
     }
 
+    /// In some runs, keeps one worker paused until [`Self::end`], also across restarts.
+    pub(crate) async fn hold_worker(&self) {
+        let site = &self.site;
+        let Some(name) = site.dice.pick(SLOW_WORKERS).filter(|_| site.dice.happens(0.25)) else {
+            return;
+        };
+        // The cluster becomes healthy first, or nothing would ever be permitted.
+        site.sleep_up_to(20 * SECOND).await;
+        site.timeline.step(format_args!("the worker {name} is paused until the faults end"));
+        while !self.has_ended() {
+            self.steer(name, "pause").await;
+            site.sleep(3 * SECOND).await;
+        }
+    }
+
     /// All faults end as soon as the weather is not frozen.
     pub(crate) fn end(&self) {
         self.has_ended.set(true);

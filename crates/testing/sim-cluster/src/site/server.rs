@@ -119,6 +119,11 @@ impl Server {
         self.runs_former_release.get()
     }
 
+    /// Whether that release is its real program, and not this one with `--speaks`.
+    pub(crate) fn runs_former_program(&self, site: &Site) -> bool {
+        self.runs_former_release() && site.programs.former.is_some()
+    }
+
     /// Chooses the release of later processes.
     pub(crate) fn install(&self, site: &Site, is_former: bool) {
         let former = site.programs.former.as_ref().filter(|_| is_former);
@@ -199,8 +204,8 @@ impl Server {
             format!("--admin-listen=0.0.0.0:{ADMIN_PORT}"),
             "--console-listen=off".to_owned(),
             "--access-log=off".to_owned(),
-            // One rare path is logged only at this level.
-            "--log-level=info,kv_raft::network=debug".to_owned(),
+            // Two rare paths are logged only at this level.
+            "--log-level=info,kv_raft::network=debug,kv_raft::shared=debug".to_owned(),
         ];
         arguments.extend(site.plan.settings.iter().cloned());
         if let Some(interval) = site.plan.backup_interval.filter(|_| !self.is_gateway) {
