@@ -6,13 +6,15 @@
 //!
 //! The doubt ends when a replica of another process agrees on an entry that was written after the start. Until then this process
 //! reports no later entry, so that its own report cannot come back as the proof.
+//!
+//! Two starts from the same disks would elect the same leader in the same term, and write different entries under equal ids,
+//! which Raft takes for equal logs. So each such start skips a random number of terms.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ::types::NodeId;
-use openraft::async_runtime::watch::WatchReceiver as _;
 use parking_lot::Mutex;
 
 use super::fence::Claim;
@@ -20,8 +22,12 @@ use super::ids::ReplicaId;
 use super::remote;
 use super::replica::Replica;
 use super::shared::Shared;
-use super::types::Membership;
+use super::transport::VoteRequest;
+use super::types::{LogId, Membership, Vote};
 use super::witnesses::is_majority;
+
+/// Two starts from one image choose the same term about once in this many times.
+const SKIPPED_TERMS_MAX: u64 = 1 << 20;
 
 /// The doubt of one process. It is empty unless the process has started with a majority.
 #[derive(Default)]
@@ -113,7 +119,10 @@ impl Shared {
         let last_id =
             |replica: &&Arc<Replica>| replica.log.state().last.map(|id| (id.term, id.index));
         let Some(newest) = replicas.iter().max_by_key(last_id) else { return };
-        let stored = newest.library.server_metrics().borrow_watched().membership_config.clone();
+        // The library's metrics are empty until its task has run.
+        let stored = newest.library.with_raft_state(|it| it.membership_state.effective().clone());
+        // A replica that has stopped leads nothing.
+        let Ok(stored) = stored.await else { return };
         let end = |replica: &Arc<Replica>| {
             let logged = replica.log.state().last.map(|id| id.index);
             (replica.id, logged.max(replica.applied()).unwrap_or(0))
@@ -123,6 +132,7 @@ impl Shared {
         if !lone_start.is_in_doubt() {
             return;
         }
+        self.skip_terms(&replicas).await;
         let mut others: BTreeSet<NodeId> = stored.nodes().map(|(_, node)| node.node).collect();
         others.remove(&newest.place.node);
         let ask = async |node| {
@@ -132,6 +142,19 @@ impl Shared {
             }
         };
         futures::future::join_all(others.into_iter().map(ask)).await;
+    }
+
+    /// Makes the replicas vote in a much later term for a candidate that does not exist.
+    async fn skip_terms(&self, replicas: &[Arc<Replica>]) {
+        let terms = replicas.iter().filter_map(|replica| Some(replica.log.usable_vote()?.term));
+        let skipped = 1 + self.setup.runtime.entropy.nonzero_u64() % SKIPPED_TERMS_MAX;
+        let term = terms.max().unwrap_or(0) + skipped;
+        for replica in replicas {
+            let vote = Vote::new(term, ReplicaId { incarnation: 0, ..replica.id });
+            let longest_log = LogId { leader_id: vote.leader_id, index: 0 };
+            // It fails only if the replica has stopped.
+            let _ = replica.library.vote(VoteRequest::new(vote, Some(longest_log))).await;
+        }
     }
 }
 

@@ -51,6 +51,9 @@ const SHORTEN_BYTES: u64 = 1 << 20;
 /// How long an entry that is to come is waited for.
 const PIN_PATIENCE: Duration = Duration::from_secs(30);
 
+const CONTRADICTED: &str = "the leader's log contradicts committed entries, so it is refused: a machine has run on an old \
+     copy of its drives. Stop that machine, and erase it";
+
 /// What all replicas of a process have in common.
 pub(super) struct Setup {
     pub(super) cluster: String,
@@ -104,6 +107,8 @@ pub(super) struct Replica {
     reserve_bytes: u64,
     reclaimer: Reclaimer,
     stalled: AtomicBool,
+    /// Whether the last leader that could be compared has another history.
+    is_contradicted: AtomicBool,
 }
 
 /// What was seen of a replica's directory at the last look.
@@ -379,6 +384,7 @@ impl Replica {
             reserve_bytes: setup.options.reserve_bytes,
             reclaimer: Reclaimer::new(setup.runtime.clock.clone()),
             stalled: AtomicBool::new(false),
+            is_contradicted: AtomicBool::new(false),
         }))
     }
 
@@ -482,9 +488,12 @@ impl Replica {
         self.room().map_or(Headroom::Enough, |room| Headroom::of(room, self.reserve_bytes))
     }
 
-    /// What operators are to know of it: why it has stopped, or that its file system is nearly full.
+    /// What operators are to know of it: why it has stopped or refuses its leader, or that its file system is nearly full.
     pub(super) fn trouble(&self) -> Option<String> {
-        self.failure().map(|failure| failure.why).or_else(|| self.room_warning())
+        let contradiction =
+            || self.is_contradicted.load(Ordering::Relaxed).then(|| CONTRADICTED.to_owned());
+        let failure = self.failure().map(|failure| failure.why);
+        failure.or_else(contradiction).or_else(|| self.room_warning())
     }
 
     /// The warning while its file system is full or nearly so. Reclaims continue for as long, so that deletes end it.
@@ -576,7 +585,8 @@ impl Replica {
         let leader = request.vote.leader_id.node_id;
         let entries = request.entries.iter().map(|entry| entry.log_id);
         let last = entries.clone().next_back().or(request.prev_log_id);
-        self.refuse_other_history(entries.chain(request.prev_log_id).chain(request.leader_commit))?;
+        let ids = entries.chain(request.prev_log_id).chain(request.leader_commit).collect();
+        self.refuse_other_history(&request.vote, ids).await?;
         let answer = self.library.append_entries(request).await.map_err(unreached)?;
         // Before the answer leaves, because the leader's process reports what it has heard.
         if let (AppendAnswer::Success, Some(last)) = (&answer, last)
@@ -587,19 +597,40 @@ impl Replica {
         Ok(answer)
     }
 
-    /// Fails if a leader has one of the `entries` in the place of a committed one. Only a majority that was rolled back elects
-    /// such a leader, and the library would cut this log for it.
-    fn refuse_other_history(
-        &self,
-        mut entries: impl Iterator<Item = LogId>,
-    ) -> Result<(), Unreached> {
+    /// Fails if the leader with this vote has one of `ids` in the place of a committed entry. Only a majority that was rolled
+    /// back elects such a leader, and the library would cut this log for it.
+    async fn refuse_other_history(&self, vote: &Vote, ids: Vec<LogId>) -> Result<(), Unreached> {
         let Some(applied) = self.machine.applied().log_id else { return Ok(()) };
-        match entries.find(|id| id.index <= applied.index && id.leader_id > applied.leader_id) {
-            Some(other) => Err(Unreached(format!(
-                "the leader's entry {other} contradicts {applied}, which is committed here"
-            ))),
-            None => Ok(()),
+        // A deposed leader must get the library's answer, which makes it step down.
+        if vote.leader_id < applied.leader_id {
+            return Ok(());
         }
+        // Logs that agree on an entry agree on all before it.
+        let committed = ids.into_iter().filter(|id| id.index <= applied.index);
+        let Some(theirs) = committed.max_by_key(|id| id.index) else { return Ok(()) };
+        let differs = match theirs.leader_id.cmp(&applied.leader_id) {
+            std::cmp::Ordering::Equal => false,
+            std::cmp::Ordering::Greater => true,
+            std::cmp::Ordering::Less => {
+                theirs.index == applied.index || self.has_other_entry(theirs).await
+            }
+        };
+        let is_news = self.is_contradicted.swap(differs, Ordering::Relaxed) != differs;
+        if !differs {
+            return Ok(());
+        }
+        if is_news {
+            tracing::error!(replica = %self.id, leader = %vote.leader_id.node_id, "{CONTRADICTED}");
+        }
+        Err(Unreached(CONTRADICTED.to_owned()))
+    }
+
+    /// Whether the log has another entry in the place of `id`. A purged one is unknown, and the library cuts nothing there.
+    async fn has_other_entry(&self, id: LogId) -> bool {
+        let log = self.log.clone();
+        let read = tokio::task::spawn_blocking(move || log.read(id.index..id.index + 1, 0)).await;
+        let entries = read.ok().and_then(Result::ok).unwrap_or_default();
+        entries.iter().any(|entry| entry.id.index == id.index && entry.id != entry_id(&id))
     }
 
     /// The hashes of what it holds as of the entry `index`, which is yet to come.
@@ -720,7 +751,7 @@ impl Answering for Replica {
         (vote, meta): (Vote, SnapshotMeta),
         chunks: Chunks,
     ) -> Result<Vote, Unreached> {
-        self.refuse_other_history(meta.last_log_id.into_iter())?;
+        self.refuse_other_history(&vote, Vec::from_iter(meta.last_log_id)).await?;
         let snapshot = snapshots::receive(&self.machine, chunks).await.map_err(unreached)?;
         let snapshot = openraft::Snapshot { meta, snapshot };
         let taken = self.library.install_full_snapshot(vote, snapshot).await.map_err(unreached)?;

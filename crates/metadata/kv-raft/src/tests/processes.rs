@@ -265,3 +265,50 @@ async fn a_sole_voter_that_returns_from_a_snapshot_overwrites_nothing() {
         machines.stop(number).await;
     }
 }
+
+/// Both starts of the first machine begin with the same disk, and the second one reaches no other machine.
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_replica_refuses_the_history_that_an_old_copy_has_written_meanwhile() {
+    let mut machines = Machines::begin(3).await;
+    machines.stop(0).await;
+    let image = machines.bed.disks[0].fork(1);
+    machines.stores[0] = machines.open(0).await;
+    machines.want(&[0, 1, 2], 3);
+    machines.reach(0, &[0, 1, 2]).await;
+    must(&machines.stores[1], 1, put("/a", b"true")).await;
+    agree(&machines.stores[1], 3).await;
+    let sound = machines.stores[1].shared.open_replicas().remove(0);
+    let applied = sound.machine.applied().log_id.expect("has applied");
+    for number in [0, 2] {
+        machines.stop(number).await;
+    }
+
+    machines.bed.wipe(0);
+    machines.bed.options.places[0].disk = Arc::new(image);
+    machines.bed.options.peers = Some(Arc::new(Wires::default()));
+    let options = RaftOptions {
+        places: vec![machines.bed.place(0).clone()],
+        history: Some(machines.history),
+        ..machines.bed.options.clone()
+    };
+    let old = Raft::open(options, Runtime::real()).await.expect("opens");
+    must(&old, 1, put("/a", b"other")).await;
+    let forked = old.shared.open_replicas().remove(0).machine.applied().log_id;
+    let forked = forked.expect("has applied");
+    assert_ne!(forked.leader_id.term, applied.leader_id.term);
+
+    let term = 1 + forked.leader_id.term.max(applied.leader_id.term);
+    let request = crate::transport::AppendRequest {
+        vote: crate::types::Vote::new_committed(term, forked.leader_id.node_id),
+        prev_log_id: Some(forked),
+        entries: Vec::new(),
+        leader_commit: None,
+    };
+    let ask = crate::transport::Ask::Append(request);
+    assert!(crate::transport::Answering::answer(&*sound, None, ask).await.is_err());
+    assert!(sound.trouble().is_some_and(|why| why.contains("old copy")));
+    assert!(sound.log.state().last.is_some_and(|last| last.index >= applied.index));
+    drop(sound);
+    close(&old).await;
+    machines.stop(1).await;
+}
