@@ -57,8 +57,9 @@ pub(crate) struct Drive {
     pub(crate) identity_lock: Mutex<()>,
     suspect: AtomicBool,
     read_failures: Mutex<ReadFailures>,
-    /// Apart from the looks, because the kernel's caches may answer those while no write ends.
+    /// One for each kind, because the kernel's caches may answer reads and looks while no write ends.
     writes: HangWatch,
+    reads: HangWatch,
     looks: HangWatch,
     closed: AtomicBool,
     /// Its directory is not at its place any more.
@@ -139,6 +140,7 @@ impl Drive {
             suspect: AtomicBool::new(false),
             read_failures: Mutex::default(),
             writes: HangWatch::default(),
+            reads: HangWatch::default(),
             looks: HangWatch::default(),
             closed: AtomicBool::new(false),
             lost: AtomicBool::new(false),
@@ -367,14 +369,19 @@ impl Drive {
         }
     }
 
-    /// To be held while a shard is written or synced.
+    /// To be held during each step of a shard's write, from the creation of its file to the last sync.
     pub(crate) fn watch_write(&self) -> WatchedCall<'_> {
         self.writes.begin(&*self.runtime.clock)
     }
 
+    /// To be held while a part of a shard is read.
+    pub(crate) fn watch_read(&self) -> WatchedCall<'_> {
+        self.reads.begin(&*self.runtime.clock)
+    }
+
     fn hangs(&self) -> bool {
         let clock = &*self.runtime.clock;
-        self.writes.hangs(clock) || self.looks.hangs(clock)
+        [&self.writes, &self.reads, &self.looks].into_iter().any(|watch| watch.hangs(clock))
     }
 
     pub(crate) fn status(&self) -> DriveStatus {

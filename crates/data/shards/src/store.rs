@@ -592,7 +592,10 @@ impl Store {
                 done => return done.map_err(|trouble| trouble.into_error(&id)),
             }
         }
-        let job = move |core: &Core| job(core, true).map_err(|trouble| trouble.into_error(&id));
+        let job = move |core: &Core| {
+            let _watched = core.drive.watch_read();
+            job(core, true).map_err(|trouble| trouble.into_error(&id))
+        };
         self.in_pool(&self.core.reads, job).await
     }
 

@@ -118,6 +118,7 @@ impl LargeFile {
 
     /// Makes one write of the oldest queued frames, or ends the file. May wait.
     pub(crate) fn serve(&self) -> Step {
+        let _watched = self.files.drive.watch_write();
         let mut queue = self.queue.lock();
         let count = queue.frames.len().min(WRITE_FRAMES);
         let frames: Vec<Frame> = queue.frames.drain(..count).collect();
@@ -171,7 +172,6 @@ impl LargeFile {
 
     fn sync(&self, output: &Output) -> Result<(), ShardError> {
         self.files.early_sync.begin_sync();
-        let _watched = self.files.drive.watch_write();
         let synced = output.file.sync();
         synced.map_err(|error| self.files.drive.write_failed("sync", &output.path, &error))
     }
@@ -201,7 +201,6 @@ impl LargeFile {
         if output.written + bytes > output.allocated {
             self.preallocate(output);
         }
-        let _watched = self.files.drive.watch_write();
         write_direct(output.file.as_ref(), &blocks, output.written)
             .map_err(|error| self.files.drive.write_failed("write", &output.path, &error))?;
         output.written += bytes;

@@ -231,7 +231,11 @@ impl Appender {
 
     /// Makes a group durable and answers it: all of it, or nothing.
     fn commit(&mut self, puts: Vec<Put>, kills: Vec<Kill>) -> Result<(), ShardError> {
-        match self.write(&puts, &kills) {
+        let drive = self.drive.clone();
+        let watched = drive.watch_write();
+        let written = self.write(&puts, &kills);
+        drop(watched);
+        match written {
             Ok(entries) => {
                 for (put, entry) in puts.into_iter().zip(entries) {
                     put.room.spent();
@@ -285,10 +289,7 @@ impl Appender {
         let group = Group::new(&open.segment, open.tail, shards, deletes);
         let path = segment_path(&self.drive.dir, open.segment.number());
         let frames = puts.iter().map(|put| &put.frames[..]);
-        let watched = self.drive.watch_write();
-        let written = group.write(&*open.file, &path, open.tail, &mut open.prepared, frames);
-        drop(watched);
-        match written {
+        match group.write(&*open.file, &path, open.tail, &mut open.prepared, frames) {
             Ok(true) => {
                 if let Err(error) = self.drive.check_in_place() {
                     self.abandon(open, group.entries);
