@@ -18,6 +18,7 @@ use object_records::upkeep::CleanStop;
 use objects::Engine;
 use placement::{Drive, DriveRole, Layout};
 use shards::Store;
+use tokio::task::JoinSet;
 use types::{NodeId, RefillId};
 
 use crate::cluster::{Cluster, Maker};
@@ -28,6 +29,8 @@ use crate::node::Sweeps;
 const DRIVE_PATIENCE: Duration = Duration::from_secs(5);
 /// How long it waits for the statuses of all drives.
 const SETTLE_PATIENCE: Duration = Duration::from_secs(1);
+/// The pause between attempts to record the next stop.
+const RECORD_PAUSE: Duration = Duration::from_millis(250);
 
 /// What the metadata says of this machine's last run.
 #[derive(Clone, Copy)]
@@ -126,14 +129,23 @@ impl RestartCheck {
         late.collect()
     }
 
-    /// Records the id of the next stop, which voids the marks of the last one. Call it before clients are served.
+    /// Records the id of the next stop, which voids the marks of the last one. Call it before clients are served, and keep the
+    /// result while they are: until the record is made, an image from the last stop would pass for a current drive.
     #[runtime::boxed]
-    pub async fn prepare_stop(&self) {
+    pub async fn prepare_stop(self: &Arc<Self>) -> JoinSet<()> {
+        let mut repeating = JoinSet::new();
         if self.has_drives()
             && let Err(error) = self.record_stop().await
         {
-            tracing::info!(%error, "cannot prepare an orderly stop: the next start sweeps");
+            tracing::info!(%error, "cannot prepare an orderly stop yet; it is tried again");
+            let check = self.clone();
+            repeating.spawn(async move {
+                while check.record_stop().await.is_err() {
+                    check.maker.runtime().clock.sleep(RECORD_PAUSE).await;
+                }
+            });
         }
+        repeating
     }
 
     /// Makes the drives take the mark when they close, except those that are in doubt.
@@ -195,6 +207,8 @@ impl RestartCheck {
         let stop = self.maker.runtime().entropy.nonzero_u64();
         let mut batch = Batch::default();
         batch.put(self.key()?, CleanStop { v: 1, stop }.encode());
+        // Repair writes shards while the metadata is short of room, so this must not be refused then.
+        batch.frees_room();
         if kv::commit_known(&*self.kv, self.engine.next_batch_id(), batch).await?.is_some() {
             self.stop.get_or_init(|| stop);
         }

@@ -65,7 +65,7 @@ pub(super) async fn serve_engine(
     let whereabouts = Whereabouts::new(cluster.metadata_location(&config.meta));
     let source = health_source(start, &engine, &whereabouts, &workers, &secrets);
     let sweeps = Sweeps::new(engine.clone(), followed.is_some());
-    let restart = RestartCheck::new(cluster, engine.clone(), sweeps.clone());
+    let restart = Arc::new(RestartCheck::new(cluster, engine.clone(), sweeps.clone()));
     let late_counts = restart.check().await;
     let mut census = CensusWorker::new(&source);
     let data = data_facts(config, cluster, &engine, &mut census).await;
@@ -127,7 +127,7 @@ pub(super) async fn serve_engine(
     following.spawn(async move { access_keys.follow().await });
     following.spawn(control.quotas.clone().follow());
     let _checking: JoinSet<()> = late_counts.into_iter().map(LateCount::finish).collect();
-    restart.prepare_stop().await;
+    let _preparing = restart.prepare_stop().await;
     let setup = Arc::new(cluster_setup(config, start, &identities, &control, tables.clone()));
     control.setup.get_or_init(|| setup.clone());
     if let Some(file) = &config.setup {
