@@ -42,7 +42,7 @@ impl RepairCheck {
 
     async fn backup_note(&self, waits: RepairWaits) -> Option<String> {
         let (blobs, counted_at) = waits.held?;
-        let holds = self.engine.holds().await.ok()?;
+        let holds = self.engine.backup_holds().await.ok()?;
         holds.iter().any(|(_, hold)| hold.created_at_ms <= counted_at).then(|| {
             format!(
                 "the data that only older backups need ({}) was encoded for an earlier set of drives, and survives \

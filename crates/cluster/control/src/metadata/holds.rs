@@ -186,7 +186,10 @@ async fn list(kv: &dyn Kv, now: UnixMillis) -> Result<HoldList, MetadataError> {
     let mut holds = Vec::new();
     let mut all = Cursor::live(kv, hold::range());
     while let Some(entry) = all.next().await? {
-        holds.push(describe(&entry, now));
+        // The claim of a removal of drives lies among the holds, and keeps nothing.
+        if entry.key != hold::removal_claim_key() {
+            holds.push(describe(&entry, now));
+        }
     }
     Ok(HoldList { holds })
 }

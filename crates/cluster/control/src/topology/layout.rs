@@ -113,7 +113,12 @@ pub(crate) async fn publish(
     if control.membership.is_none() {
         control.drives.follow(&published.layout);
     }
+    let has_lost_drives = published.layout.drives.iter().any(|it| it.state == DriveRole::Out);
     control.engine.set_layout(published.layout, published.geometry);
+    if has_lost_drives {
+        // An upload that began earlier must not count its shards on those.
+        control.engine.fence_older_layouts().await.map_err(unstored)?;
+    }
     Ok(())
 }
 

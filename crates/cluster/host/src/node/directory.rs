@@ -29,6 +29,8 @@ struct Known {
     dead: BTreeSet<NodeId>,
     /// Nodes that were banned or removed; unset before the records were read.
     shut_out: Option<BTreeSet<NodeId>>,
+    /// Those that were at the last start.
+    formerly_shut_out: BTreeSet<NodeId>,
     /// The end of the newest certificate that each node has recorded.
     certificate_ends: BTreeMap<NodeId, UnixMillis>,
     links: HashMap<(NodeId, Service), Arc<dyn Link>>,
@@ -38,11 +40,12 @@ struct Known {
 
 impl Known {
     fn address(&self, node: NodeId) -> Option<&NodeAddress> {
-        self.told.get(&node).or_else(|| self.recorded.get(&node))
+        let address = self.told.get(&node).or_else(|| self.recorded.get(&node));
+        address.filter(|_| !self.is_shut_out(node))
     }
 
     fn is_shut_out(&self, node: NodeId) -> bool {
-        self.shut_out.as_ref().is_some_and(|shut_out| shut_out.contains(&node))
+        self.shut_out.as_ref().unwrap_or(&self.formerly_shut_out).contains(&node)
     }
 
     fn addresses(&self) -> BTreeMap<NodeId, NodeAddress> {
@@ -96,6 +99,12 @@ impl Directory {
             known.version += 1;
             self.publish_members(known);
         }
+    }
+
+    /// Refuses these nodes, even if a peer tells of them, until the records were read.
+    pub(super) fn set_formerly_shut_out(&self, nodes: BTreeSet<NodeId>) {
+        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
+        known.change(|known| known.formerly_shut_out = nodes);
     }
 
     /// Makes new connections for all further calls; those under way go on.
@@ -281,6 +290,11 @@ mod tests {
         directory.hear(own, &BTreeMap::from([(new, status)]));
         assert!(directory.admits(new));
         directory.replace(BTreeMap::new(), Some([new].into()));
+        assert!(!directory.admits(new) && !Membership::admits(&directory, new));
+        assert!(directory.known().address(new).is_none(), "a banned node is not called");
+
+        directory.set_formerly_shut_out([new].into());
+        directory.replace(BTreeMap::new(), None);
         assert!(!directory.admits(new) && !Membership::admits(&directory, new));
     }
 }

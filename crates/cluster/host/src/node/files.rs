@@ -41,6 +41,9 @@ pub struct Facts {
     pub(crate) is_ephemeral: bool,
     /// URLs of the others, without ephemeral gateways.
     pub(crate) peers: BTreeMap<NodeId, String>,
+    /// The machines that were banned or removed.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) shut_out: BTreeSet<NodeId>,
     /// The end of the newest certificate that each of the others has recorded.
     #[serde(
         rename = "peer_certificates_end_ms",
@@ -74,6 +77,7 @@ impl Facts {
             roles,
             is_ephemeral,
             peers,
+            shut_out: BTreeSet::new(),
             certificate_ends: BTreeMap::new(),
             certificate: None,
         }

@@ -155,6 +155,7 @@ impl Node {
         };
         if let Some((facts, identity)) = found {
             node.directory.set_certificate_ends(facts.certificate_ends.clone());
+            node.directory.set_formerly_shut_out(facts.shut_out.clone());
             node.directory.replace(facts.addresses(), None);
             if let Some(fault) = certificate_fault(identity.validity(), node.runtime.clock.now()) {
                 tracing::warn!("{fault}; {CERTIFICATE_ADVICE}");

@@ -20,6 +20,8 @@ impl Node {
     pub(crate) fn add_machines(&self, machines: &BTreeMap<NodeId, String>) {
         let others = machines.iter().filter(|(id, _)| Some(**id) != self.id());
         let added = others.filter_map(|(id, url)| Some((*id, url.parse().ok()?)));
+        // A restore may bring back a machine that was removed after its backup.
+        self.directory.set_formerly_shut_out(Default::default());
         self.directory.replace(added.chain(self.directory.addresses()).collect(), None);
     }
 

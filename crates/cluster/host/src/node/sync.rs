@@ -251,7 +251,7 @@ impl SyncWorker {
         let mut certificate_ends = certificate_ends(node, &nodes, &addresses);
         // First, because peers are judged for good once the directory has the records' list.
         node.directory.set_certificate_ends(certificate_ends.clone());
-        node.directory.replace(addresses, Some(shut_out));
+        node.directory.replace(addresses, Some(shut_out.clone()));
         let version = node.directory.version();
         if self.routed == version {
             return Ok(nodes);
@@ -262,6 +262,7 @@ impl SyncWorker {
         for gateway in nodes.iter().filter(|other| other.facts.is_ephemeral) {
             addresses.remove(&gateway.id);
             certificate_ends.remove(&gateway.id);
+            shut_out.remove(&gateway.id);
         }
         let urls = addresses.iter().map(|(id, address)| (*id, address.to_string())).collect();
         let ids = addresses.keys().copied().collect();
@@ -270,6 +271,7 @@ impl SyncWorker {
         }
         let stored = node.change_facts(|facts| {
             facts.peers = urls;
+            facts.shut_out = shut_out;
             facts.certificate_ends = certificate_ends;
         });
         // The routes must follow the cluster even while no disk takes the file.

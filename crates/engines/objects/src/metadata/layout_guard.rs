@@ -20,7 +20,7 @@ use blobs::{ShardCopy, StoreError, StoredBlob};
 use kv::{Batch, Key, Kv, Versioned, Write, control};
 use object_records::blob::Blob;
 use object_records::{CopyPlace, Kind, Record as _, hold, kind_of};
-use placement::Layout;
+use placement::{Drive, DriveRole, Layout};
 use types::{DriveId, Revision, UnixMillis};
 
 use crate::engine::Engine;
@@ -87,8 +87,10 @@ impl LayoutView {
         self.stored.as_ref().is_none_or(|stored| stored.active.contains(&drive))
     }
 
+    /// A drive that is `Out`, as those of a banned machine, counts as lost like a removed one.
     fn has(&self, drive: DriveId) -> bool {
-        self.stored.as_ref().is_none_or(|stored| stored.layout.drive(drive).is_some())
+        let stays = |drive: &Drive| drive.state != DriveRole::Out;
+        self.stored.as_ref().is_none_or(|stored| stored.layout.drive(drive).is_some_and(stays))
     }
 }
 
@@ -108,6 +110,20 @@ impl Engine {
         let view = Arc::new(LayoutView::read(&*self.inner.kv).await?);
         *self.inner.layout_view.write() = view.clone();
         Ok(view)
+    }
+
+    /// Makes every later commit of a blob's record rely on the layout that is stored now.
+    ///
+    /// # Errors
+    /// [`Failure`].
+    #[runtime::boxed]
+    pub async fn fence_older_layouts(&self) -> Result<(), Failure> {
+        let attempt = || async {
+            let mut batch = Batch::default();
+            LayoutView::read(&*self.inner.kv).await?.rewrite_fence(&mut batch, self.now());
+            Ok::<_, Failure>(self.commit_once(batch).await?.is_committed().then_some(()))
+        };
+        kv::transact(&self.inner.runtime, attempt).await
     }
 
     /// The cached view if it shows all `drives` as active, else a fresh one: a drive may have been added or enabled

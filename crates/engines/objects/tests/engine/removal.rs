@@ -158,6 +158,21 @@ async fn a_put_and_a_part_fail_when_removals_leave_no_write_quorum() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_put_counts_no_shard_on_the_drives_of_a_banned_machine() {
+    let bed = Bed::new().await;
+    let ban = async {
+        bed.assign(ONE, DriveRole::Out).await;
+        bed.assign(TWO, DriveRole::Out).await;
+        bed.operator.fence_older_layouts().await.expect("a commit");
+    };
+    let put = bed.put_during(ban).await;
+    assert!(
+        matches!(put, Err(PutError::Failure(Failure::Store(StoreError::TooFewDrives)))),
+        "{put:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_commit_after_the_scan_stops_the_removal() {
     let bed = Bed::new().await;
     bed.assign(ONE, DriveRole::Draining).await;
