@@ -132,16 +132,15 @@ impl RestartCheck {
     /// Records the id of the next stop, which voids the marks of the last one. Call it before clients are served, and keep the
     /// result while they are: until the record is made, an image from the last stop would pass for a current drive.
     #[runtime::boxed]
-    pub async fn prepare_stop(self: &Arc<Self>) -> JoinSet<()> {
+    pub async fn prepare_stop(self: Arc<Self>) -> JoinSet<()> {
         let mut repeating = JoinSet::new();
         if self.has_drives()
             && let Err(error) = self.record_stop().await
         {
             tracing::info!(%error, "cannot prepare an orderly stop yet; it is tried again");
-            let check = self.clone();
             repeating.spawn(async move {
-                while check.record_stop().await.is_err() {
-                    check.maker.runtime().clock.sleep(RECORD_PAUSE).await;
+                while self.record_stop().await.is_err() {
+                    self.maker.runtime().clock.sleep(RECORD_PAUSE).await;
                 }
             });
         }

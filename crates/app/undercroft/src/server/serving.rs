@@ -127,7 +127,7 @@ pub(super) async fn serve_engine(
     following.spawn(async move { access_keys.follow().await });
     following.spawn(control.quotas.clone().follow());
     let _checking: JoinSet<()> = late_counts.into_iter().map(LateCount::finish).collect();
-    let _preparing = restart.prepare_stop().await;
+    let _preparing = restart.clone().prepare_stop().await;
     let setup = Arc::new(cluster_setup(config, start, &identities, &control, tables.clone()));
     control.setup.get_or_init(|| setup.clone());
     if let Some(file) = &config.setup {
