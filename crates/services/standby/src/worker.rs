@@ -296,11 +296,19 @@ impl LeaderTenure {
         }
         report.mode_error.clone_from(&self.mode_error);
         report.age_ms = 0;
-        self.site.hold_report(report.clone(), now);
+        // The other site reads the held report. Operators must not see a whole copy that a kill would make this site forget.
+        let was_whole = self.stored.as_ref().is_some_and(|it| it.report.loss_ms().is_some());
+        let stores_first = report.loss_ms().is_some() && !was_whole;
+        if !stores_first {
+            self.site.hold_report(report.clone(), now);
+        }
         let is_news = report.is_news_to_standby() && report.line_error.is_none();
         // A full store takes no report, and must still change its role.
-        if let Err(error) = self.store(pair, report, now).await {
+        if let Err(error) = self.store(pair, report.clone(), now).await {
             tracing::debug!(%error, "the report on the standby was not stored");
+        }
+        if stores_first {
+            self.site.hold_report(report, now);
         }
         Ok(is_news)
     }
