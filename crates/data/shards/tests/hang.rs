@@ -11,7 +11,7 @@ use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
 use runtime::disk::{Call, Interposed, Interposer, SimDisk};
 use runtime::{Runtime, SimClock, SimEntropy};
-use shards::{DriveState, Frame, OpenError, ShardError, ShardHeader, Store};
+use shards::{DriveState, DriveStatus, Frame, OpenError, ShardError, ShardHeader, Store};
 
 /// Lets writes, syncs and reads of files through, or not.
 #[derive(Default)]
@@ -193,13 +193,14 @@ async fn figures_are_told_while_the_file_system_hangs() {
     clock.advance(Duration::from_secs(1));
     let before = store.status();
     gate.wait_for(1);
-    for _ in 0..100 {
+    for seconds in 1..=100 {
         clock.advance(Duration::from_secs(1));
-        assert_eq!(store.status(), before);
+        let state = if seconds < 10 { DriveState::Up } else { DriveState::Away };
+        assert_eq!(store.status(), DriveStatus { state, ..before });
         assert!(store.create(shard(1, 1, 3000)).is_ok() && !store.is_lost());
     }
     gate.set_shut(false);
-    assert_eq!(store.status().state, DriveState::Up);
+    assert_eq!(store.look_now().await.state, DriveState::Up);
     put(&store, &shard(1, 2, 3000)).await.expect("the disk is back");
 }
 

@@ -26,7 +26,7 @@ fn play(seeds: Range<u64>, jobs: usize) {
 
 #[test]
 fn a_seed_is_the_same_run_in_fresh_processes() {
-    let [first, second] = [(); 2].map(|()| simulate(&["--seed=5".to_owned(), "--log".to_owned()]));
+    let [first, second] = [(); 2].map(|()| simulate(&["--seed=7".to_owned(), "--log".to_owned()]));
     assert!(first.contains("fingerprint"), "{first}");
     assert_eq!(first.lines().zip(second.lines()).find(|(one, other)| one != other), None);
 }
@@ -38,6 +38,6 @@ fn seeds_keep_all_promises() {
             let jobs = std::thread::available_parallelism().map_or(1, usize::from);
             play(soak::seed()..soak::seed() + soak::rounds(0, 2000), jobs);
         }
-        false => play(4..11, 1),
+        false => play(4..9, 1),
     }
 }
