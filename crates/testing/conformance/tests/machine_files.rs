@@ -244,7 +244,10 @@ fn a_member_without_a_replica_loses_and_removes_drives_and_learns_of_its_own_rem
     member.assert_empty("b");
 
     first.said(&format!("node remove {node} --forced"));
-    until("the node is shut out", || !first.read("a/meta/node.json").contains(&node));
+    until("the node is shut out", || {
+        let facts: Value = serde_json::from_str(&first.read("a/meta/node.json")).expect("JSON");
+        facts["peers"][&node].is_null() && facts["shut_out"][0] == *node
+    });
     // The listener learns of the removal a moment after the file.
     until("its start names the removal", || {
         let started = member.launch("--data c").start();

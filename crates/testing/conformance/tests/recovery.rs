@@ -166,8 +166,11 @@ fn a_restore_on_a_new_machine_keeps_the_present_members() {
     until("its shards are rebuilt", || first.try_ask(&["meta", "verify"]).status.success());
     let members = [&first, &second, &fourth];
     for machine in members {
-        let facts = || std::fs::read_to_string(machine.home.path().join("meta/node.json"));
-        until("all know of the removal", || facts().is_ok_and(|facts| !facts.contains(&gone)));
+        until("all know of the removal", || {
+            let text = std::fs::read(machine.home.path().join("meta/node.json")).expect("a file");
+            let facts: serde_json::Value = serde_json::from_slice(&text).expect("JSON");
+            facts["peers"][&gone].is_null() && facts["shut_out"][0] == *gone
+        });
     }
     drop(servers);
 
