@@ -92,6 +92,12 @@ pub trait Disk: Send + Sync + 'static {
         None
     }
 
+    /// Waits while the file system of `dir` is frozen, and fails if it is read-only. Writes nothing.
+    fn check_writable(&self, dir: &Path) -> io::Result<()> {
+        let _ = dir;
+        Ok(())
+    }
+
     /// The stamp of a file or directory. Reads its inode and none of its contents.
     fn stamp(&self, path: &Path) -> io::Result<Stamp>;
 

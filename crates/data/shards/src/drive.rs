@@ -339,7 +339,7 @@ impl Drive {
         is_old && !self.is_looking.swap(true, Ordering::SeqCst)
     }
 
-    /// Asks the file system how much room there is, and whether the drive is still at its place. May wait.
+    /// Asks the file system how much room there is, and whether the drive is still at its place and writable. May wait.
     pub(crate) fn look(&self) {
         let _watched = self.looks.begin(&*self.runtime.clock);
         let _alone = self.look_lock.lock();
@@ -347,6 +347,10 @@ impl Drive {
         let space = self.disk.space(&self.dir);
         if matches!(self.is_in_place(), Ok(false)) {
             self.lose();
+        } else if let Err(error) = self.disk.check_writable(&self.dir)
+            && !self.is_suspect()
+        {
+            self.suspect("write", &self.dir, &error);
         }
         let mut room = self.room.lock();
         room.at = at;

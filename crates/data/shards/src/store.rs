@@ -593,8 +593,9 @@ impl Store {
             }
         }
         let job = move |core: &Core| {
-            let _watched = core.drive.watch_read();
-            job(core, true).map_err(|trouble| trouble.into_error(&id))
+            let watched = core.drive.watch_read();
+            let found = job(core, true).inspect(|_| watched.note_progress());
+            found.map_err(|trouble| trouble.into_error(&id))
         };
         self.in_pool(&self.core.reads, job).await
     }

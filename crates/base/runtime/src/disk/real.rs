@@ -148,6 +148,14 @@ impl Disk for RealDisk {
         rotates_in_sysfs(&Path::new("/sys/dev/block").join(number))
     }
 
+    fn check_writable(&self, dir: &Path) -> io::Result<()> {
+        // Linux asks the file system for write access before it looks for the name.
+        match fs::remove_file(dir.join(".undercroft-never-exists")) {
+            Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => Err(error),
+            _ => Ok(()),
+        }
+    }
+
     fn stamp(&self, path: &Path) -> io::Result<Stamp> {
         let metadata = fs::metadata(path)?;
         // A copy tool restores the mtime of a directory even if it left files out. It cannot set the ctime.

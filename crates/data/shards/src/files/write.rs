@@ -118,7 +118,7 @@ impl LargeFile {
 
     /// Makes one write of the oldest queued frames, or ends the file. May wait.
     pub(crate) fn serve(&self) -> Step {
-        let _watched = self.files.drive.watch_write();
+        let watched = self.files.drive.watch_write();
         let mut queue = self.queue.lock();
         let count = queue.frames.len().min(WRITE_FRAMES);
         let frames: Vec<Frame> = queue.frames.drain(..count).collect();
@@ -136,7 +136,7 @@ impl LargeFile {
             Some(Ending::Abandon) => self.discard(&mut output),
             Some(Ending::Commit(reply)) => {
                 let outcome = match failure {
-                    None => self.finish(&mut output),
+                    None => self.finish(&mut output).inspect(|()| watched.note_progress()),
                     Some(failure) => Err(failure),
                 };
                 self.discard(&mut output);

@@ -234,6 +234,9 @@ impl Appender {
         let drive = self.drive.clone();
         let watched = drive.watch_write();
         let written = self.write(&puts, &kills);
+        if written.is_ok() && !(puts.is_empty() && kills.is_empty()) {
+            watched.note_progress();
+        }
         drop(watched);
         match written {
             Ok(entries) => {
