@@ -54,7 +54,7 @@ enum DriveProof {
 }
 
 /// A drive whose mark can go without a sweep, if its count turns out to match.
-pub struct LateCount {
+struct LateCount {
     store: Arc<Store>,
     stop: u64,
     refill: RefillId,
@@ -62,7 +62,7 @@ pub struct LateCount {
 
 impl LateCount {
     /// Waits for the count, and removes the mark if it matches.
-    pub async fn finish(self) {
+    async fn finish(self) {
         if proof_of_stop(&self.store, self.stop).await.is_some()
             && let Err(error) = self.store.refilled(self.refill).await
         {
@@ -99,12 +99,19 @@ impl RestartCheck {
     }
 
     /// Marks the drives that are not as an orderly stop left them, and asks for a sweep. Call it before the drives serve
-    /// peers or appear in health, and pass its result to [`LateCount::finish`].
+    /// peers or appear in health, and keep the result while they do.
     #[runtime::boxed]
-    pub async fn check(&self) -> Vec<LateCount> {
+    pub async fn check(self: Arc<Self>) -> JoinSet<()> {
         if !self.has_drives() {
-            return Vec::new();
+            return JoinSet::new();
         }
+        let late_counts = self.examine_drives().await;
+        let mut tasks = late_counts.into_iter().map(LateCount::finish).collect();
+        self.prepare_stop(&mut tasks).await;
+        tasks
+    }
+
+    async fn examine_drives(&self) -> Vec<LateCount> {
         let last = self.last_stop().await;
         let proofs = self.stores().into_iter().map(|store| async move {
             match store {
@@ -129,22 +136,19 @@ impl RestartCheck {
         late.collect()
     }
 
-    /// Records the id of the next stop, which voids the marks of the last one. Call it before clients are served, and keep the
-    /// result while they are: until the record is made, an image from the last stop would pass for a current drive.
-    #[runtime::boxed]
-    pub async fn prepare_stop(self: Arc<Self>) -> JoinSet<()> {
-        let mut repeating = JoinSet::new();
-        if self.has_drives()
-            && let Err(error) = self.record_stop().await
-        {
-            tracing::info!(%error, "cannot prepare an orderly stop yet; it is tried again");
-            repeating.spawn(async move {
-                while self.record_stop().await.is_err() {
-                    self.maker.runtime().clock.sleep(RECORD_PAUSE).await;
-                }
-            });
-        }
-        repeating
+    /// Records the id of the next stop, which voids the marks of the last one. Until then an image from the last stop would
+    /// pass for a current drive, so the drives take no shard.
+    async fn prepare_stop(self: Arc<Self>, tasks: &mut JoinSet<()>) {
+        let Err(error) = self.record_stop().await else { return };
+        tracing::warn!(%error, "this machine's drives take no shards until the metadata has recorded its start");
+        self.carrier.refuse_shards();
+        tasks.spawn(async move {
+            while self.record_stop().await.is_err() {
+                self.maker.runtime().clock.sleep(RECORD_PAUSE).await;
+            }
+            self.carrier.accept_shards();
+            tracing::info!("the metadata has recorded this start, and the drives take shards");
+        });
     }
 
     /// Makes the drives take the mark when they close, except those that are in doubt.

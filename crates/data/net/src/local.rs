@@ -2,11 +2,12 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::RwLock;
 use shards::{
-    Compacted, DriveStatus, Frame, Presence, ScrubBudget, ScrubSlice, ShardError, ShardHeader,
-    ShardId, ShardSink, Store,
+    Compacted, DriveState, DriveStatus, Frame, Presence, ScrubBudget, ScrubSlice, ShardError,
+    ShardHeader, ShardId, ShardSink, Store,
 };
 use types::{DriveId, RefillId};
 
@@ -15,6 +16,7 @@ use crate::{ShardTransport, ShardWriter};
 /// Serves requests on the drives of this process. A drive that it does not have is away.
 pub struct LocalTransport {
     stores: Arc<Stores>,
+    refuses_shards: AtomicBool,
 }
 
 type Stores = RwLock<HashMap<DriveId, Arc<Store>>>;
@@ -22,7 +24,25 @@ type Stores = RwLock<HashMap<DriveId, Arc<Store>>>;
 impl LocalTransport {
     /// A carrier to `stores`.
     pub fn new(stores: HashMap<DriveId, Arc<Store>>) -> Self {
-        Self { stores: Arc::new(RwLock::new(stores)) }
+        Self { stores: Arc::new(RwLock::new(stores)), refuses_shards: AtomicBool::new(false) }
+    }
+
+    /// Makes all drives refuse new shards until [`Self::accept_shards`]. They report that they are full meanwhile, because
+    /// they serve only reads and deletes.
+    pub fn refuse_shards(&self) {
+        self.refuses_shards.store(true, Ordering::SeqCst);
+    }
+
+    /// Ends [`Self::refuse_shards`].
+    pub fn accept_shards(&self) {
+        self.refuses_shards.store(false, Ordering::SeqCst);
+    }
+
+    fn reported(&self, status: DriveStatus) -> DriveStatus {
+        match status.state == DriveState::Up && self.refuses_shards.load(Ordering::SeqCst) {
+            true => DriveStatus { state: DriveState::Full, room_bytes: 0, ..status },
+            false => status,
+        }
     }
 
     /// Takes a drive away: from now on it is [`ShardError::Away`], also for shards being written to it. Its
@@ -59,6 +79,9 @@ impl ShardTransport for LocalTransport {
         header: ShardHeader,
     ) -> Result<Box<dyn ShardWriter>, ShardError> {
         let store = self.store(drive)?;
+        if self.refuses_shards.load(Ordering::SeqCst) {
+            return Err(ShardError::Full { drive, available: store.status().available_bytes });
+        }
         let sink = store.create(header)?;
         Ok(Box::new(LocalWriter { stores: self.stores.clone(), drive, store, sink }))
     }
@@ -117,14 +140,14 @@ impl ShardTransport for LocalTransport {
 
     async fn status(&self, drive: DriveId) -> DriveStatus {
         match self.store(drive) {
-            Ok(store) => store.status(),
+            Ok(store) => self.reported(store.status()),
             Err(_) => DriveStatus::AWAY,
         }
     }
 
     async fn look_now(&self, drive: DriveId) -> DriveStatus {
         match self.store(drive) {
-            Ok(store) => store.look_now().await,
+            Ok(store) => self.reported(store.look_now().await),
             Err(_) => DriveStatus::AWAY,
         }
     }

@@ -61,3 +61,20 @@ async fn a_detached_drive_is_away_until_it_is_attached_again() {
     assert_eq!(carrier.drives(), [DRIVE]);
     assert_eq!(carrier.header(DRIVE, id).await, Ok(header));
 }
+
+#[tokio::test]
+async fn a_refusal_of_shards_also_covers_a_drive_that_comes_later() {
+    let carrier = LocalTransport::new(HashMap::new());
+    carrier.refuse_shards();
+    carrier.attach(DRIVE, store());
+    let blob = BlobId { session: SessionId::new(1), sequence: 1 };
+    let id = ShardId { blob, index: 0, copy: CopyId::new(1) };
+    let header =
+        ShardHeader { id, data_shards: 1, parity_shards: 0, blob_len: 3, payload_len: 3, home: 7 };
+    assert!(matches!(carrier.create(DRIVE, header).await, Err(ShardError::Full { .. })));
+    assert_eq!(carrier.status(DRIVE).await.state, DriveState::Full);
+    assert_eq!(carrier.look_now(DRIVE).await.state, DriveState::Full);
+    carrier.accept_shards();
+    assert!(carrier.create(DRIVE, header).await.is_ok());
+    assert_eq!(carrier.status(DRIVE).await.state, DriveState::Up);
+}

@@ -18,7 +18,7 @@ use host::cluster::Cluster;
 use host::metadata::Whereabouts;
 use host::node::{ClusterSync, Sweeps};
 use host::places::Mode;
-use host::restart::{LateCount, RestartCheck};
+use host::restart::RestartCheck;
 use host::secrets::Keys;
 use host::secrets::admin_token;
 use host::watch::DriveWatch;
@@ -66,7 +66,7 @@ pub(super) async fn serve_engine(
     let source = health_source(start, &engine, &whereabouts, &workers, &secrets);
     let sweeps = Sweeps::new(engine.clone(), followed.is_some());
     let restart = Arc::new(RestartCheck::new(cluster, engine.clone(), sweeps.clone()));
-    let late_counts = restart.check().await;
+    let _checking = restart.clone().check().await;
     let mut census = CensusWorker::new(&source);
     let data = data_facts(config, cluster, &engine, &mut census).await;
     let switch =
@@ -105,6 +105,7 @@ pub(super) async fn serve_engine(
     workers.start(start.metrics.upkeep(control.traffic.clone()));
     if config.purpose == Purpose::Make {
         workers.stop();
+        restart.mark_stop();
         say(&made(cluster));
         return Ok(());
     }
@@ -126,8 +127,6 @@ pub(super) async fn serve_engine(
     let mut following = JoinSet::new();
     following.spawn(async move { access_keys.follow().await });
     following.spawn(control.quotas.clone().follow());
-    let _checking: JoinSet<()> = late_counts.into_iter().map(LateCount::finish).collect();
-    let _preparing = restart.clone().prepare_stop().await;
     let setup = Arc::new(cluster_setup(config, start, &identities, &control, tables.clone()));
     control.setup.get_or_init(|| setup.clone());
     if let Some(file) = &config.setup {
