@@ -3,6 +3,8 @@
 //! A replica that fails stops alone. One that has lost its log, its vote or its records while its identity is there
 //! is set aside, and never votes again.
 
+mod answers;
+
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -19,23 +21,21 @@ use parking_lot::Mutex;
 use runtime::disk::{Lock, Space};
 use runtime::{Clock, Runtime, Thread, off_the_runtime};
 
+use self::answers::CONTRADICTED;
 use super::census::Running;
 use super::fence::Fence;
 use super::identity::{self, Found, Identity};
 use super::ids::{HistoryId, ReplicaId};
+use super::lease;
 use super::log::{Log, LogError, LogOptions, LogStore, OpenError, State, entry_id, stamp};
-use super::machine::{self, Cause, Failure, Machine, MachineHandle, MachineOptions, RangeHash};
+use super::machine::{self, Cause, Failure, Machine, MachineHandle, MachineOptions};
 use super::network::Network;
 use super::options::{Place, RaftOptions};
 use super::reads::LATE;
 use super::round_trips::RoundTrips;
-use super::transport::{
-    Answering, AppendAnswer, AppendRequest, Ask, Chunks, Proposed, SnapshotMeta, Told, Transport,
-    Unreached,
-};
-use super::types::{LeaderId, LogId, Payload, TypeConfig, Vote};
+use super::transport::{Proposed, Transport};
+use super::types::{Payload, TypeConfig};
 use super::witnesses::{HeartbeatRounds, ReadConfirmer};
-use super::{lease, snapshots};
 
 /// The consensus library.
 pub(super) type Library = openraft::Raft<TypeConfig, Machine>;
@@ -47,12 +47,6 @@ const SNAPSHOT_PAUSE: Duration = Duration::from_millis(250);
 
 /// Bytes of log entries for which a snapshot is taken while there is too little room.
 const SHORTEN_BYTES: u64 = 1 << 20;
-
-/// How long an entry that is to come is waited for.
-const PIN_PATIENCE: Duration = Duration::from_secs(30);
-
-const CONTRADICTED: &str = "the leader's log contradicts committed entries, so it is refused: a machine has run on an old \
-     copy of its drives. Stop that machine, and erase it";
 
 /// What all replicas of a process have in common.
 pub(super) struct Setup {
@@ -580,70 +574,6 @@ impl Replica {
         }
     }
 
-    /// Answers a leader's entries, or its heartbeat.
-    async fn append(&self, request: AppendRequest) -> Result<AppendAnswer, Unreached> {
-        let leader = request.vote.leader_id.node_id;
-        let entries = request.entries.iter().map(|entry| entry.log_id);
-        let last = entries.clone().next_back().or(request.prev_log_id);
-        let ids = entries.chain(request.prev_log_id).chain(request.leader_commit).collect();
-        self.refuse_other_history(&request.vote, ids).await?;
-        let answer = self.library.append_entries(request).await.map_err(unreached)?;
-        // Before the answer leaves, because the leader's process reports what it has heard.
-        if let (AppendAnswer::Success, Some(last)) = (&answer, last)
-            && self.transport.neighbour(leader).is_none()
-        {
-            self.fence.lone_start.agreed(last.index);
-        }
-        Ok(answer)
-    }
-
-    /// Fails if the leader with this vote has one of `ids` in the place of a committed entry. Only a majority that was rolled
-    /// back elects such a leader, and the library would cut this log for it.
-    async fn refuse_other_history(&self, vote: &Vote, ids: Vec<LogId>) -> Result<(), Unreached> {
-        let Some(applied) = self.machine.applied().log_id else { return Ok(()) };
-        // A deposed leader must get the library's answer, which makes it step down.
-        if vote.leader_id < applied.leader_id {
-            return Ok(());
-        }
-        // Logs that agree on an entry agree on all before it.
-        let committed = ids.into_iter().filter(|id| id.index <= applied.index);
-        let Some(theirs) = committed.max_by_key(|id| id.index) else { return Ok(()) };
-        let differs = match theirs.leader_id.cmp(&applied.leader_id) {
-            std::cmp::Ordering::Equal => false,
-            std::cmp::Ordering::Greater => true,
-            std::cmp::Ordering::Less => {
-                theirs.index == applied.index || self.has_other_entry(theirs).await
-            }
-        };
-        let is_news = self.is_contradicted.swap(differs, Ordering::Relaxed) != differs;
-        if !differs {
-            return Ok(());
-        }
-        if is_news {
-            tracing::error!(replica = %self.id, leader = %vote.leader_id.node_id, "{CONTRADICTED}");
-        }
-        Err(Unreached(CONTRADICTED.to_owned()))
-    }
-
-    /// Whether the log has another entry in the place of `id`. A purged one is unknown, and the library cuts nothing there.
-    async fn has_other_entry(&self, id: LogId) -> bool {
-        let log = self.log.clone();
-        let read = tokio::task::spawn_blocking(move || log.read(id.index..id.index + 1, 0)).await;
-        let entries = read.ok().and_then(Result::ok).unwrap_or_default();
-        entries.iter().any(|entry| entry.id.index == id.index && entry.id != entry_id(&id))
-    }
-
-    /// The hashes of what it holds as of the entry `index`, which is yet to come.
-    async fn hash_at(&self, index: u64) -> Result<Vec<RangeHash>, KvError> {
-        let missed = || KvError::Unavailable(format!("it does not show log entry {index}"));
-        let coming = self.machine.pin_at(index)?.ok_or_else(missed)?;
-        let pin = tokio::select! {
-            pin = coming => pin.map_err(|_| missed())?,
-            () = self.clock.sleep(PIN_PATIENCE) => return Err(missed()),
-        };
-        Ok(self.machine.hash(&pin, &|| false)?.ranges)
-    }
-
     /// Waits until it has applied the entry `index`; false when it never will.
     pub(super) async fn has_applied(&self, index: u64) -> bool {
         self.machine.applied_at_least(index).await.is_ok()
@@ -705,60 +635,6 @@ async fn snapshots_when_due(library: Library, machine: MachineHandle, clock: Arc
     }
 }
 
-fn unreached(error: impl std::fmt::Display) -> Unreached {
-    Unreached(error.to_string())
-}
-
-#[async_trait::async_trait]
-impl Answering for Replica {
-    async fn answer(&self, from: Option<ReplicaId>, ask: Ask) -> Result<Told, Unreached> {
-        // One that is lost is not listened to either.
-        if let Some(from) = from.filter(|from| self.fence.is_lost(*from)) {
-            return Err(Unreached(format!("the replica {from} is lost, and is not listened to")));
-        }
-        // One that would only like to be a candidate has not left its leader: it may acknowledge more meanwhile.
-        if let (Some(from), Ask::Vote(request)) = (from, &ask)
-            && let last = request.last_log_id.map(|last| last.index)
-            && self.fence.asks(from, request.vote.leader_id.term, last)
-        {
-            return Err(Unreached(format!("the replica {from} has lost entries")));
-        }
-        Ok(match ask {
-            Ask::Append(request) => Told::Append(self.append(request).await?),
-            Ask::Vote(request) => Told::Vote(self.library.vote(request).await.map_err(unreached)?),
-            Ask::PreVote(request) => {
-                Told::Vote(self.library.pre_vote(request).await.map_err(unreached)?)
-            }
-            Ask::Transfer(request) => {
-                let answer = self.library.handle_transfer_leader(request).await;
-                Told::Transfer(answer.map_err(unreached)?)
-            }
-            Ask::Propose(payload) => Told::Proposed(self.propose(payload).await),
-            Ask::ReadIndex => Told::ReadIndex(self.reads.leased_index().await),
-            Ask::WitnessedIndex(seen) => Told::ReadIndex(self.reads.read_index(Some(seen)).await),
-            Ask::Witness(asked) => Told::Witnessed(self.reads.witness(asked)),
-            Ask::Hash(at) => Told::Hashes(self.hash_at(at).await.map_err(unreached)?),
-        })
-    }
-
-    fn follows(&self, leader: &LeaderId) -> bool {
-        let vote = self.log.usable_vote().map(|vote| (vote.term, vote.leader));
-        vote == Some((leader.term, leader.node_id.to_bytes())) && self.machine.failure().is_none()
-    }
-
-    async fn take_snapshot(
-        &self,
-        (vote, meta): (Vote, SnapshotMeta),
-        chunks: Chunks,
-    ) -> Result<Vote, Unreached> {
-        self.refuse_other_history(&vote, Vec::from_iter(meta.last_log_id)).await?;
-        let snapshot = snapshots::receive(&self.machine, chunks).await.map_err(unreached)?;
-        let snapshot = openraft::Snapshot { meta, snapshot };
-        let taken = self.library.install_full_snapshot(vote, snapshot).await.map_err(unreached)?;
-        Ok(taken.vote)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::path::PathBuf;
@@ -773,9 +649,9 @@ mod tests {
     use super::super::{Paths, build};
     use super::*;
 
-    fn at((term, index): (u64, u64)) -> LogId {
+    fn at((term, index): (u64, u64)) -> library::LogId {
         let leader_id = library::Vote::new(term, ReplicaId::from(7)).leader_id;
-        LogId { leader_id, index }
+        library::LogId { leader_id, index }
     }
 
     /// Opens a replica with these entries in its log, and records that have applied up to another one.

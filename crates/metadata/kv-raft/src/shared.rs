@@ -647,6 +647,7 @@ impl Shared {
 
     /// Remembers that nobody can say what became of a batch.
     pub(super) fn doubt(&self, id: BatchId) {
+        tracing::debug!(?id, "the outcome of a batch is unknown");
         let mut doubtful = self.doubtful.lock();
         if doubtful.len() < DOUBTFUL_MAX {
             doubtful.insert(id);

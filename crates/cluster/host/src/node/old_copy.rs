@@ -13,6 +13,8 @@ use super::{Node, SyncWorker};
 
 /// The others call every second.
 const LISTENING_TIME: Duration = Duration::from_millis(2500);
+/// How long a failed read of the records is repeated.
+const READING_PATIENCE: Duration = Duration::from_secs(30);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// How long an old copy waits to hear the others' addresses.
 const GOSSIP_PATIENCE: Duration = Duration::from_secs(5);
@@ -33,13 +35,21 @@ impl Node {
     ) -> anyhow::Result<()> {
         let clock = &self.runtime.clock;
         let is_open = || raft.may_be_old_copy() && !raft.is_old_copy();
-        let admitted = if is_open() { sync.follow_nodes().await.map(drop) } else { Ok(()) };
+        let until = clock.monotonic() + READING_PATIENCE;
+        while is_open()
+            && let Err(error) = sync.follow_nodes().await
+        {
+            if clock.monotonic() >= until {
+                return Err(error.context("the list of the cluster's machines cannot be read"));
+            }
+            clock.sleep(LOOK_EVERY).await;
+        }
         let until = clock.monotonic() + LISTENING_TIME;
         while is_open() && clock.monotonic() < until {
             clock.sleep(LOOK_EVERY).await;
         }
         if !raft.is_old_copy() {
-            return admitted;
+            return Ok(());
         }
         let until = clock.monotonic() + GOSSIP_PATIENCE;
         while !self.directory.hears_anybody() && clock.monotonic() < until {
@@ -47,7 +57,9 @@ impl Node {
         }
         // The next start admits and asks these peers before it leads.
         let peers = self.directory.addresses().into_iter().map(|(id, url)| (id, url.to_string()));
-        self.change_facts(|facts| facts.peers.extend(peers))?;
+        if let Err(error) = self.change_facts(|facts| facts.peers.extend(peers)) {
+            tracing::warn!("the list of peers for the next start is not stored: {error:#}");
+        }
         bail!("{OLD_COPY}")
     }
 }
