@@ -6,7 +6,8 @@ use std::process::ExitCode;
 
 use clap::{Args, Parser};
 
-use crate::{play, search};
+use crate::play;
+use crate::search::SeedSearch;
 
 /// Plays simulated clusters, and prints the seeds that break a promise.
 #[derive(Parser)]
@@ -23,10 +24,13 @@ struct SimulatorFlags {
     /// End the search after this many failing seeds.
     #[arg(long, value_name = "N", default_value_t = usize::MAX, hide_default_value = true)]
     stop_after: usize,
+    /// With --seeds, keep the whole log of each failing seed in this folder.
+    #[arg(long, value_name = "DIR")]
+    keep_logs: Option<PathBuf>,
     /// With --seed, also print the servers' logs and the failed requests. That does not change the run.
     #[arg(long)]
     log: bool,
-    /// With --seed, print only the outcome, as JSON.
+    /// With --seed, print no timeline, and the outcome as a last line of JSON.
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -69,13 +73,19 @@ pub fn main() -> ExitCode {
     }
     let has_passed = match flags.seed {
         None => {
-            search::run(flags.seeds.unwrap_or_default(), flags.jobs, flags.stop_after, &programs)
+            let search = SeedSearch {
+                programs,
+                jobs: flags.jobs,
+                failures_max: flags.stop_after,
+                log_dir: flags.keep_logs,
+            };
+            search.run(flags.seeds.unwrap_or_default())
         }
         Some(seed) => {
             let detail = match (flags.json, flags.log) {
-                (true, _) => play::PrintLevel::Nothing,
+                (true, false) => play::PrintLevel::Nothing,
                 (false, false) => play::PrintLevel::Timeline,
-                (false, true) => play::PrintLevel::Logs,
+                (_, true) => play::PrintLevel::Logs,
             };
             let outcome = match play::run(seed, programs, detail) {
                 Ok(outcome) => outcome,

@@ -16,7 +16,7 @@ use sim_linux::{MachineId, TaskSocket, World};
 pub(crate) const ACCESS_KEY: &str = "SIMULATEDCLIENT";
 pub(crate) const SECRET_KEY: &str = "a-secret-that-opens-only-simulated-clusters";
 
-/// A client gives up when no byte has moved for this long.
+/// By default a client gives up when no byte has moved for this long.
 const PATIENCE: Duration = Duration::from_secs(12);
 /// A slow client moves its body in this many pieces.
 const SLOW_PIECES: usize = 20;
@@ -29,6 +29,8 @@ pub(crate) struct Request {
     headers: Vec<(String, String)>,
     body: Vec<u8>,
     slowness: Slowness,
+    /// How long the client waits for the next byte of the response.
+    patience: Duration,
 }
 
 /// The time that a client takes for the request's body, or else for the response's. Clones share it.
@@ -69,6 +71,7 @@ impl Request {
             headers: Vec::new(),
             body: Vec::new(),
             slowness: Slowness::default(),
+            patience: PATIENCE,
         }
     }
 
@@ -83,6 +86,11 @@ impl Request {
 
     pub(crate) fn slow(self, slowness: Slowness) -> Self {
         Self { slowness, ..self }
+    }
+
+    /// Waits for the response as long as boto3 does.
+    pub(crate) fn patient(self) -> Self {
+        Self { patience: Duration::from_secs(60), ..self }
     }
 
     /// Signs for `service` at the time `since_1970`.
@@ -134,7 +142,7 @@ struct Exchange<'a> {
 
 impl Exchange<'_> {
     async fn write(&self, to: SocketAddrV4) -> Option<()> {
-        let Request { method, target, headers, body, slowness } = self.request;
+        let Request { method, target, headers, body, slowness, .. } = self.request;
         let mut head = format!("{method} {target} HTTP/1.1\r\nhost: {to}\r\nconnection: close\r\n");
         head.extend(headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")));
         head += &format!("content-length: {}\r\n\r\n", body.len());
@@ -160,7 +168,8 @@ impl Exchange<'_> {
     async fn read_piece(&self, bytes: &mut Vec<u8>, most: usize) -> Option<usize> {
         let start = bytes.len();
         bytes.resize(start + most, 0);
-        let read = self.world.timeout(PATIENCE, self.socket.read(&mut bytes[start..])).await;
+        let read =
+            self.world.timeout(self.request.patience, self.socket.read(&mut bytes[start..])).await;
         let len = read.and_then(Result::ok);
         bytes.truncate(start + len.unwrap_or(0));
         len

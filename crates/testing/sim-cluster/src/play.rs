@@ -22,6 +22,7 @@ use crate::{Checked, Finding, plan};
 
 /// After the faults, the cluster is healthy within this time.
 const HEALING_TIME: Duration = Duration::from_secs(240);
+const HEALTH_PAUSE: Duration = Duration::from_secs(2);
 /// The time after which the operator gives up on a drive with flipped bits.
 const ROT_PATIENCE: Duration = Duration::from_secs(30);
 /// After the deletion of all objects, their space returns within this time.
@@ -78,27 +79,34 @@ pub(crate) fn run(seed: u64, programs: ProgramFiles, detail: PrintLevel) -> io::
 
 /// Shows what the operator would see at the failure.
 async fn print_status(site: &Site) {
+    for server in site.servers() {
+        let health = server.ask(site, "/health").await;
+        println!("{server} is {}: {} {}", health["status"], health["problems"], health["notes"]);
+    }
     let server = site.running_server();
-    for line in ["status", "drive list"] {
+    for line in ["status", "drive list", "meta status"] {
         let CommandOutput { output, errors, .. } = server.run(site, line).await;
         println!("{server}$ {line}\n{output}{errors}");
     }
 }
 
 async fn play(site: &Rc<Site>) -> Checked {
+    // Each party draws its decisions apart, so a seed keeps most of its story when the product's timing changes.
+    let dice = site.dice.split();
     let clients = Clients::new(site.clone());
-    let weather = Weather::new(site.clone());
-    let operator = Operator::new(site, &weather, &clients);
+    let weather = Weather::new(site.clone(), &dice);
+    let operator = Operator::new(site, &weather, &clients, dice.split());
     form(site, &clients, &operator).await?;
 
-    let winds = join_all((0..site.dice.one_of(&[1, 1, 2, 3])).map(|_| weather.blow(&clients)));
+    let winds =
+        join_all((0..dice.one_of(&[1, 1, 2, 3])).map(|_| weather.blow(&clients, dice.split())));
     let storm = async {
         site.sleep(site.plan.stormy_time).await;
         site.timeline.step("no more faults begin");
         weather.end();
     };
     let faults = async {
-        futures::join!(winds, storm, weather.hold_worker());
+        futures::join!(winds, storm, weather.hold_worker(dice.split()));
         weather.resume_workers().await;
         Ok(())
     };
@@ -172,10 +180,12 @@ async fn heal(site: &Site, operator: &Operator<'_>) -> Checked {
         for server in site.servers() {
             let health = server.ask(site, "/health").await;
             if health["status"] != "healthy" {
-                operator.restart_suspect_drives().await;
+                operator.restart_suspect_drives(&health).await;
                 if site.world.now() > began + ROT_PATIENCE {
                     operator.replace_rotten_drive().await?;
                 }
+                // Each report asks all machines, which costs more real time than several idle seconds.
+                site.sleep(HEALTH_PAUSE).await;
                 return Ok(Err(format!(
                     "{server} is {}: {}",
                     health["status"], health["problems"]

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Mutex;
 
@@ -23,47 +24,62 @@ struct SearchTally {
     reached: BTreeMap<String, usize>,
 }
 
-/// Returns whether all seeds have passed.
-pub(crate) fn run(
-    seeds: Range<u64>,
-    jobs: usize,
-    failures_max: usize,
-    programs: &ProgramFiles,
-) -> bool {
-    let tally = Mutex::new(SearchTally { seeds, ..SearchTally::default() });
-    let lock = || tally.lock().expect("no job panics");
-    let next = || {
-        let mut tally = lock();
-        if tally.failed < failures_max { tally.seeds.next() } else { None }
-    };
-    std::thread::scope(|scope| {
-        for _ in 0..jobs {
-            scope.spawn(|| {
-                while let Some(seed) = next() {
-                    let outcome = play_apart(seed, programs);
-                    lock().add(seed, outcome, programs);
-                }
-            });
-        }
-    });
-    let tally = lock();
-    tally.print();
-    tally.failed == 0
+pub(crate) struct SeedSearch {
+    pub(crate) programs: ProgramFiles,
+    pub(crate) jobs: usize,
+    pub(crate) failures_max: usize,
+    /// Gets the log of each failing seed.
+    pub(crate) log_dir: Option<PathBuf>,
 }
 
-fn play_apart(seed: u64, programs: &ProgramFiles) -> Result<RunOutcome, String> {
-    // This name works even if a build replaces the file during the search.
-    let mut command = Command::new("/proc/self/exe");
-    command.args(["--json", "--seed", &seed.to_string()]).args(programs.flags());
-    limit_processor_time(&mut command);
-    let output = command.output().map_err(|error| error.to_string())?;
-    serde_json::from_slice(&output.stdout).map_err(|_| {
-        format!(
-            "the simulator ended with {}: {}",
-            output.status,
-            String::from_utf8_lossy(&output.stderr)
-        )
-    })
+impl SeedSearch {
+    /// Returns whether all seeds have passed.
+    pub(crate) fn run(&self, seeds: Range<u64>) -> bool {
+        let tally = Mutex::new(SearchTally { seeds, ..SearchTally::default() });
+        let lock = || tally.lock().expect("no job panics");
+        let next = || {
+            let mut tally = lock();
+            if tally.failed < self.failures_max { tally.seeds.next() } else { None }
+        };
+        std::thread::scope(|scope| {
+            for _ in 0..self.jobs {
+                scope.spawn(|| {
+                    while let Some(seed) = next() {
+                        let outcome = self.play_apart(seed);
+                        lock().add(seed, outcome, &self.programs);
+                    }
+                });
+            }
+        });
+        let tally = lock();
+        tally.print();
+        tally.failed == 0
+    }
+
+    fn play_apart(&self, seed: u64) -> Result<RunOutcome, String> {
+        // This name works even if a build replaces the file during the search.
+        let mut command = Command::new("/proc/self/exe");
+        command.args(["--json", "--seed", &seed.to_string()]).args(self.programs.flags());
+        command.args(self.log_dir.iter().map(|_| "--log"));
+        limit_processor_time(&mut command);
+        let output = command.output().map_err(|error| error.to_string())?;
+        if let Some(dir) = self.log_dir.as_ref().filter(|_| !output.status.success())
+            && let Err(error) = keep_log(dir, seed, &output.stdout)
+        {
+            eprintln!("The log of seed {seed} is not kept in {}: {error}", dir.display());
+        }
+        let last_line = output.stdout.trim_ascii_end().rsplit(|byte| *byte == b'\n').next();
+        serde_json::from_slice(last_line.unwrap_or_default()).map_err(|_| {
+            let errors = String::from_utf8_lossy(&output.stderr);
+            format!("the simulator ended with {}: {errors}", output.status)
+        })
+    }
+}
+
+#[allow(clippy::disallowed_methods, reason = "this file is no part of the simulation")]
+fn keep_log(dir: &Path, seed: u64, log: &[u8]) -> std::io::Result<()> {
+    std::fs::create_dir_all(dir)?;
+    std::fs::write(dir.join(format!("{seed}.log")), log)
 }
 
 #[allow(unsafe_code, reason = "the standard library has no other way to limit a child")]

@@ -5,7 +5,7 @@ use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
 
-use sim_linux::{DiskFault, DiskId, NetworkLine};
+use sim_linux::{Dice, DiskFault, DiskId, NetworkLine};
 
 use crate::clients::Clients;
 use crate::http::Request;
@@ -14,6 +14,8 @@ use crate::site::{Drive, Outage, Server, Site, StopKind};
 const SECOND: Duration = Duration::from_secs(1);
 /// How often a wait looks whether the weather may change again.
 const LOOK: Duration = Duration::from_millis(200);
+/// Outlasts all repetitions of a commit.
+const LONG_FAULT: Duration = Duration::from_secs(65);
 /// Workers whose pause stands for the hours that they take in a large store.
 const SLOW_WORKERS: [&str; 5] = ["sweep", "sweep", "repair", "rebalance", "shard-census"];
 
@@ -60,10 +62,10 @@ pub(crate) struct Weather {
 pub(crate) struct FrozenWeather<'a>(&'a Weather);
 
 impl Weather {
-    pub(crate) fn new(site: Rc<Site>) -> Self {
-        let share = site.dice.one_of(&[0.2, 0.5, 1.0]);
-        let mut kinds: Vec<usize> = (0..KINDS).filter(|_| site.dice.happens(share)).collect();
-        kinds.push(site.dice.index(KINDS));
+    pub(crate) fn new(site: Rc<Site>, dice: &Dice) -> Self {
+        let share = dice.one_of(&[0.2, 0.5, 1.0]);
+        let mut kinds: Vec<usize> = (0..KINDS).filter(|_| dice.happens(share)).collect();
+        kinds.push(dice.index(KINDS));
         Self {
             site,
             kinds,
@@ -75,14 +77,17 @@ impl Weather {
     }
 
     /// Starts one fault after the other, until [`Self::end`]. Several of these may run at once.
-    pub(crate) async fn blow(&self, clients: &Clients) {
+    pub(crate) async fn blow(&self, clients: &Clients, dice: Dice) {
         let site = &self.site;
         loop {
-            self.wait(site.dice.up_to(6 * SECOND)).await;
+            let dice = dice.split();
+            self.wait(dice.up_to(6 * SECOND)).await;
             if self.has_ended.get() {
                 return;
             }
-            let Some(fault) = self.draw().filter(|fault| !self.overlaps(fault)) else { continue };
+            let Some(fault) = self.draw(&dice).filter(|fault| !self.overlaps(fault)) else {
+                continue;
+            };
             let fault = Rc::new(fault);
             // From here on a trial waits for this fault.
             self.active.borrow_mut().push(fault.clone());
@@ -90,7 +95,8 @@ impl Weather {
             clients.rush().await;
             site.timeline.step(format_args!("begins: {fault}"));
             let outages = self.begin(&fault).await;
-            self.wait(site.dice.scale(SECOND / 2..=30 * SECOND)).await;
+            let usual = dice.scale(SECOND / 2..=30 * SECOND);
+            self.wait(if dice.happens(0.04) { LONG_FAULT } else { usual }).await;
             site.timeline.step(format_args!("ends: {fault}"));
             self.active.borrow_mut().retain(|other| !Rc::ptr_eq(other, &fault));
             self.changed_at.set(site.world.now());
@@ -99,13 +105,13 @@ impl Weather {
     }
 
     /// In some runs, keeps one worker paused until [`Self::end`], also across restarts.
-    pub(crate) async fn hold_worker(&self) {
+    pub(crate) async fn hold_worker(&self, dice: Dice) {
         let site = &self.site;
-        let Some(name) = site.dice.pick(SLOW_WORKERS).filter(|_| site.dice.happens(0.25)) else {
+        let Some(name) = dice.pick(SLOW_WORKERS).filter(|_| dice.happens(0.3)) else {
             return;
         };
         // The cluster becomes healthy first, or nothing would ever be permitted.
-        site.sleep_up_to(20 * SECOND).await;
+        site.sleep(dice.up_to(20 * SECOND)).await;
         site.timeline.step(format_args!("the worker {name} is paused until the faults end"));
         while !self.has_ended() {
             self.steer(name, "pause").await;
@@ -152,15 +158,14 @@ impl Weather {
     pub(crate) fn is_clear_cut(&self) -> bool {
         self.active.borrow().iter().all(|fault| match **fault {
             ActiveFault::Lines(_, fault) => matches!(fault, LineFault::Cut | LineFault::DropsCalls),
-            ActiveFault::Disk(_, _, fault) => fault == DiskFault::Hangs,
+            ActiveFault::Disk(_, _, fault) => matches!(fault, DiskFault::Hangs | DiskFault::Frozen),
             _ => true,
         })
     }
 
-    fn draw(&self) -> Option<ActiveFault> {
+    fn draw(&self, dice: &Dice) -> Option<ActiveFault> {
         let site = &self.site;
-        let dice = &site.dice;
-        let server = site.any_server();
+        let server = dice.pick(site.servers())?;
         let drive = dice.pick(site.drives())?;
         let on_disk = |fault| ActiveFault::Disk(drive.clone(), drive.disk(), fault);
         let chance = dice.one_of(&[0.02, 0.3, 1.0]);
@@ -176,19 +181,24 @@ impl Weather {
                 let error = dice.scale(SECOND..=400 * 86_400 * SECOND).as_millis() as i64;
                 ActiveFault::WrongClock(server, dice.one_of(&[error, -error]))
             }
-            5 | 6 => ActiveFault::Lines(self.draw_routes(server)?, LineFault::Cut),
-            7 => ActiveFault::Lines(self.draw_routes(server)?, LineFault::DropsCalls),
+            5 | 6 => ActiveFault::Lines(self.draw_routes(server, dice)?, LineFault::Cut),
+            7 => ActiveFault::Lines(self.draw_routes(server, dice)?, LineFault::DropsCalls),
             8 => {
                 let faults = [
                     LineFault::Loses(dice.one_of(&[0.02, 0.2])),
                     LineFault::Slow(dice.scale(SECOND / 50..=SECOND)),
                     LineFault::BytesPerSecond(dice.one_of(&[30_000, 300_000])),
                 ];
-                ActiveFault::Lines(self.draw_routes(server)?, dice.one_of(&faults))
+                ActiveFault::Lines(self.draw_routes(server, dice)?, dice.one_of(&faults))
             }
             9 => {
                 let slow = DiskFault::Slow(dice.scale(SECOND / 10..=3 * SECOND));
-                on_disk(dice.one_of(&[DiskFault::Hangs, DiskFault::SyncsHang, slow]))
+                on_disk(dice.one_of(&[
+                    DiskFault::Hangs,
+                    DiskFault::Frozen,
+                    DiskFault::SyncsHang,
+                    slow,
+                ]))
             }
             10 => on_disk(dice.one_of(&[
                 DiskFault::ReadsFail,
@@ -209,8 +219,7 @@ impl Weather {
     }
 
     /// The lines between `server` and one or all other machines, in one direction or both.
-    fn draw_routes(&self, server: Rc<Server>) -> Option<Vec<Route>> {
-        let dice = &self.site.dice;
+    fn draw_routes(&self, server: Rc<Server>, dice: &Dice) -> Option<Vec<Route>> {
         let mut others = self.site.servers();
         others.retain(|other| !Rc::ptr_eq(other, &server));
         let one = dice.pick(others.clone())?;

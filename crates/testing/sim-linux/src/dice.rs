@@ -18,6 +18,11 @@ impl Dice {
         Self::new(self.any())
     }
 
+    /// Continues with the draws of `other`.
+    pub fn replace(&self, other: Self) {
+        self.0.swap(&other.0);
+    }
+
     /// Any 64 bits.
     pub fn any(&self) -> u64 {
         self.0.borrow_mut().u64(..)

@@ -11,12 +11,14 @@ use crate::net::{Datagram, Network, StreamEnd};
 use crate::object::{Errno, ObjectTable};
 use crate::process::{CallState, Process, Thread, ThreadId};
 use crate::timers::Timers;
-use crate::{Dice, DiskId, ProcessExit};
+use crate::{Dice, DiskId, ProcessExit, ProcessId};
 
 /// The simulated time of a system call, so that a thread that never waits does not stop the clock.
 const CALL_NS: u64 = 500;
 /// A thread yields after this many system calls.
 const SLICE_CALLS: u32 = 64;
+/// The longest simulated time for which one process keeps the others waiting.
+const PROCESS_TURN: Duration = Duration::from_micros(200);
 
 /// How a thread is interrupted after a system call that has not blocked.
 #[derive(Clone, Copy, Debug)]
@@ -52,6 +54,8 @@ pub(crate) struct Kernel {
     pub(crate) calls: u64,
     scheduling: SchedulingOdds,
     has_woken_task: bool,
+    last_process: Option<ProcessId>,
+    turn_end: Duration,
     /// Comes last, so that it outlives the guests' mappings.
     processor: GuestProcessor,
 }
@@ -74,6 +78,8 @@ impl Kernel {
             calls: 0,
             scheduling,
             has_woken_task: false,
+            last_process: None,
+            turn_end: Duration::ZERO,
             processor,
         })
     }
@@ -85,12 +91,30 @@ impl Kernel {
             if let Some(event) = self.timers.pop_due(clock::now()) {
                 self.handle(event);
             } else if !self.runnable.is_empty() {
-                let thread = self.runnable.swap_remove(self.dice.index(self.runnable.len()));
+                let thread = self.next_thread();
                 self.run_thread(thread);
             } else {
                 clock::set(self.timers.next_time().expect("all wait, and none for a time"));
             }
         }
+    }
+
+    /// A random thread, if possible of the process that ran last, whose code and data the real processor has cached. That hides
+    /// no race: processes meet only through disks and lines, which take their own random time.
+    fn next_thread(&mut self) -> ThreadId {
+        let count = self.runnable.len();
+        let first = self.dice.index(count);
+        let process_at =
+            |at: usize| self.threads[self.runnable[at].0].as_ref().map(|it| it.process);
+        let mut places = (first..count).chain(0..first);
+        // A process that never waits must not starve the others.
+        let stays = clock::now() < self.turn_end;
+        let at = places.find(|at| stays && process_at(*at) == self.last_process).unwrap_or(first);
+        if process_at(at) != self.last_process {
+            self.last_process = process_at(at);
+            self.turn_end = clock::now() + PROCESS_TURN;
+        }
+        self.runnable.swap_remove(at)
     }
 
     fn handle(&mut self, event: TimedEvent) {

@@ -263,6 +263,12 @@ impl World {
         kernel.disks[disk.0].image(&kernel.dice)
     }
 
+    /// All that a disk has now, as after an unmount.
+    pub fn copy(&self, disk: DiskId) -> DiskImage {
+        let kernel = self.kernel();
+        kernel.disks[disk.0].image_keeping(1.0, &kernel.dice)
+    }
+
     /// Replaces the contents of a disk. Its open files fail.
     pub fn restore_disk(&self, disk: DiskId, image: DiskImage) {
         let kernel = &mut *self.kernel();

@@ -115,7 +115,7 @@ impl Clients {
     /// Sends requests until the state is [`ClientState::Ended`].
     pub(crate) async fn work(&self) -> Checked {
         type Step = for<'a> fn(&'a Clients, &'a Server) -> LocalBoxFuture<'a, Checked>;
-        let steps: [Step; 10] = [
+        let steps: [Step; 11] = [
             |clients, server| clients.use_contested_object(server).boxed_local(),
             |clients, server| clients.use_contested_object(server).boxed_local(),
             |clients, server| clients.use_own_object(server).boxed_local(),
@@ -125,6 +125,7 @@ impl Clients {
             |clients, server| clients.use_accounts(server).boxed_local(),
             |clients, server| clients.use_accounts(server).boxed_local(),
             |clients, server| clients.send_message(server).boxed_local(),
+            |clients, server| clients.consume_messages(server).boxed_local(),
             |clients, server| clients.consume_messages(server).boxed_local(),
         ];
         let client = async |step: Step| loop {

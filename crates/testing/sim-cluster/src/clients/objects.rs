@@ -176,6 +176,7 @@ impl Clients {
             (4, _) => (Request::new("DELETE", path(&key)), What::Delete(None)),
             _ => return self.get(server, &key, Slowness::default()).await.map(drop),
         };
+        let request = if self.site.dice.happens(0.5) { request.patient() } else { request };
         self.write_object(server, &key, request, write).await.map(drop)
     }
 

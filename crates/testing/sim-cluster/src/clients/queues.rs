@@ -1,4 +1,5 @@
-//! The clients of SQS. A message arrives until it is deleted, and never afterwards.
+//! The clients of SQS. A message arrives until it is deleted, and never afterwards. It does not arrive twice within its
+//! visibility timeout.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,9 +8,9 @@ use registers::{Content, What};
 use serde_json::{Value, json};
 
 use super::{Answer, Clients, Served};
-use crate::Checked;
-use crate::ledger::RegisterKind;
+use crate::ledger::{Moment, RegisterKind};
 use crate::site::Server;
+use crate::{Checked, Finding};
 
 const QUEUE: &str = "queue";
 const VISIBILITY_TIME: Duration = Duration::from_secs(4);
@@ -56,15 +57,32 @@ impl Clients {
         let delivery = |message: &Value| {
             let body = message["Body"].as_str().and_then(|body| body.parse().ok());
             let content = Content(body.unwrap_or_default());
+            self.check_hidden(content, began)?;
             self.ledger.done(
                 RegisterKind::Message,
                 &name(content),
                 began,
                 What::Saw(Some(content)),
             );
-            Delivery { content, receipt: message["ReceiptHandle"].clone() }
+            Ok(Delivery { content, receipt: message["ReceiptHandle"].clone() })
         };
-        Ok(Ok(reply["Messages"].as_array().into_iter().flatten().map(delivery).collect()))
+        let messages = reply["Messages"].as_array().into_iter().flatten();
+        messages.map(delivery).collect::<Checked<_>>().map(Ok)
+    }
+
+    /// Fails if the receive that `began` then and an earlier one have both got the message within one visibility timeout.
+    fn check_hidden(&self, content: Content, began: Moment) -> Checked {
+        // The server counts whole milliseconds.
+        let timeout = (VISIBILITY_TIME - Duration::from_millis(2)).as_micros() as u64;
+        let history = self.ledger.history(RegisterKind::Message, &name(content));
+        let last = history.iter().rfind(|event| matches!(event.what, What::Saw(Some(_))));
+        match last.map(|last| self.ledger.now() - began.min(last.began)) {
+            Some(span) if span < timeout && !self.site.had_wrong_clock.get() => {
+                let evidence = format!("message {} arrived twice within {span} us", content.0);
+                Err(Finding::new("a received message is hidden", evidence))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Deletes most of what it receives, as a consumer that sometimes fails.

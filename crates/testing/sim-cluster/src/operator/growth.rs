@@ -10,7 +10,7 @@ const MACHINES_MAX: usize = 9;
 const DRIVES_PER_MACHINE_MAX: usize = 6;
 
 impl Operator<'_> {
-    fn machines_with_drives(&self) -> Vec<Rc<Server>> {
+    pub(super) fn machines_with_drives(&self) -> Vec<Rc<Server>> {
         self.site.servers().into_iter().filter(|server| !server.is_gateway).collect()
     }
 
@@ -23,7 +23,7 @@ impl Operator<'_> {
     pub(super) async fn add_drive(&self) -> Checked {
         let mut servers = self.machines_with_drives();
         servers.retain(|server| server.drives().len() < DRIVES_PER_MACHINE_MAX);
-        match self.site.dice.pick(servers) {
+        match self.dice.pick(servers) {
             Some(server) => self.add_drive_to(&server).await,
             None => Ok(()),
         }
@@ -42,7 +42,7 @@ impl Operator<'_> {
 
     /// Drains some drives, removes them as soon as the product allows it, and throws their disks away.
     pub(super) async fn retire_drives(&self) -> Checked {
-        let dice = &self.site.dice;
+        let dice = &self.dice;
         let mut leaving: Vec<Rc<Drive>> = Vec::new();
         for _ in 0..dice.within(1..=3) {
             let stays = |drive: &Rc<Drive>| !leaving.iter().any(|other| Rc::ptr_eq(other, drive));
@@ -90,7 +90,7 @@ impl Operator<'_> {
         if self.site.plan.transport.is_none() || self.site.servers().len() >= MACHINES_MAX {
             return Ok(());
         }
-        self.join(1 + self.site.dice.index(2)).await
+        self.join(1 + self.dice.index(2)).await
     }
 
     pub(super) async fn join(&self, drives: usize) -> Checked {
@@ -131,7 +131,7 @@ impl Operator<'_> {
 
     pub(super) async fn retire_machine(&self) -> Checked {
         let machines = self.machines_with_drives();
-        let server = machines[self.site.dice.index(machines.len())].clone();
+        let server = machines[self.dice.index(machines.len())].clone();
         if self.site.plan.transport.is_none() {
             return Ok(());
         }

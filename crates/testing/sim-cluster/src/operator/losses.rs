@@ -5,6 +5,8 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use serde_json::Value;
+
 use super::{Operator, Removal};
 use crate::Checked;
 use crate::http::Request;
@@ -24,6 +26,10 @@ enum PermittedLoss {
     Machines(Vec<(Rc<Server>, Outage)>),
     /// After `ok-to-stop`.
     Stopped(Rc<Server>, Outage),
+    /// It still runs, and may try to take part.
+    Banned(Rc<Server>),
+    /// Bits have flipped on a drive that stays in use.
+    Bits(Rc<Drive>),
 }
 
 impl Operator<'_> {
@@ -85,10 +91,20 @@ impl Operator<'_> {
         } else {
             &["drives", "machines"]
         };
-        let kind = site.dice.one_of(kinds);
-        let count =
-            health[format!("{kind}_may_be_lost_now")].as_u64().filter(|count| *count > 0)?;
+        let count_of = |kind: &str| health[format!("{kind}_may_be_lost_now")].as_u64().unwrap_or(0);
+        let kind = *self.dice.pick(kinds.iter().filter(|kind| count_of(kind) > 0))?;
+        let count = count_of(kind);
         let permit = format!("{asked} says that {count} {kind} may be lost");
+        if kind == "drives" && self.dice.happens(0.12) {
+            let drive = self.dice.pick(site.drives())?;
+            site.timeline.step(format_args!("{permit}: {drive} rots"));
+            self.rot(&drive);
+            return Some(PermittedLoss::Bits(drive));
+        }
+        if kind == "machines" && self.weather.is_calm() && self.dice.happens(0.2) {
+            site.timeline.step(format_args!("{permit}: one is stolen"));
+            return self.ban(&asked).await;
+        }
         if kind == "drives" {
             let drives = self.some_of(site.drives(), count);
             site.timeline.step(format_args!("{permit}: unplugging {}", listed(&drives)));
@@ -107,27 +123,54 @@ impl Operator<'_> {
         Some(PermittedLoss::Machines(servers.into_iter().map(stop).collect()))
     }
 
+    /// Bans a running machine other than `asked`.
+    async fn ban(&self, asked: &Rc<Server>) -> Option<PermittedLoss> {
+        let mut others = self.machines_with_drives();
+        others.retain(|server| !Rc::ptr_eq(server, asked));
+        let server = self.dice.pick(others)?;
+        let entry = self.entry(asked, &server.drives()[0]).await.ok()??;
+        let line = format!("node ban {}", entry["node"].as_str()?);
+        server.take_out_of_service();
+        if let Err(finding) = self.insist(Some(asked), &line).await {
+            self.site.report(finding);
+        }
+        self.site.timeline.count("a running machine is banned");
+        Some(PermittedLoss::Banned(server))
+    }
+
     fn some_of<T>(&self, mut items: Vec<T>, count: u64) -> Vec<T> {
         while items.len() as u64 > count {
-            items.remove(self.site.dice.index(items.len()));
+            items.remove(self.dice.index(items.len()));
         }
         items
     }
 
     pub(super) async fn try_loss(&self) -> Checked {
         let site = self.site;
-        let loss = match site.dice.happens(0.3) {
+        let loss = match self.dice.happens(0.3) {
             true => {
-                self.take(async || self.stop_if_permitted(&site.running_server()).await).await?
+                let running = || site.servers().into_iter().filter(|server| server.is_running());
+                self.take(async || self.stop_if_permitted(&self.dice.pick(running())?).await)
+                    .await?
             }
             false => self.take(async || self.take_what_health_permits().await).await?,
         };
-        site.sleep_up_to(ABSENCE_MAX).await;
+        site.sleep(self.dice.up_to(ABSENCE_MAX)).await;
         match loss {
             None => {}
             Some(PermittedLoss::Stopped(server, outage)) => {
-                site.timeline.step(format_args!("{server} starts"));
-                server.end_outage(site, outage);
+                if self.has_snapshots(&server) && self.dice.happens(0.4) {
+                    self.roll_back_machine(&server, outage).await;
+                } else {
+                    self.snapshot_stopped(&server);
+                    site.timeline.step(format_args!("{server} gets a snapshot, and starts"));
+                    server.end_outage(site, outage);
+                }
+            }
+            Some(PermittedLoss::Banned(server)) => self.replace_machine(&server).await?,
+            Some(PermittedLoss::Bits(drive)) => {
+                site.timeline.count("a drive rots while it serves");
+                site.owner(&drive).admin(site, Request::new("POST", "/workers/scrub/run")).await;
             }
             Some(PermittedLoss::Drives(drives)) => {
                 // The fate of one drive may be that of its machine.
@@ -150,7 +193,7 @@ impl Operator<'_> {
         let server = site.owner(&drive);
         let snapshot = drive.snapshot.borrow().clone();
         let mut scrubs = false;
-        let fate = match (site.dice.index(8), snapshot) {
+        let fate = match (self.dice.index(8), snapshot) {
             (0 | 1, _) => return self.replace_drive(&drive).await,
             (2, _) if server.drives().len() > 1 && site.drives().len() > self.drives_min() => {
                 let id = self.look_up(&drive, "id").await?;
@@ -164,7 +207,7 @@ impl Operator<'_> {
             }
             (5, _) => {
                 self.rot(&drive);
-                scrubs = site.dice.happens(0.5);
+                scrubs = self.dice.happens(0.5);
                 "a drive returns with flipped bits"
             }
             _ => "a drive returns",
@@ -182,14 +225,14 @@ impl Operator<'_> {
 
     fn rot(&self, drive: &Rc<Drive>) {
         let site = self.site;
-        for _ in 0..site.dice.within(1..=4) {
+        for _ in 0..self.dice.within(1..=4) {
             // Most files are the metadata's, and most bytes are shards.
-            let spares_metadata = site.dice.happens(0.6);
+            let spares_metadata = self.dice.happens(0.6);
             let mut files = site.world.files(drive.disk());
             files.retain(|it| {
                 it.allocated_bytes > 0 && !(spares_metadata && it.path.starts_with("/meta"))
             });
-            let Some(file) = site.dice.pick(files) else {
+            let Some(file) = self.dice.pick(files) else {
                 break;
             };
             let offset = site.world.rot(drive.disk(), &file.path).unwrap_or_default();
@@ -237,7 +280,7 @@ impl Operator<'_> {
     /// Decides the fate of a machine that is off.
     async fn settle_machine(&self, server: Rc<Server>, outage: Outage) -> Checked {
         let site = self.site;
-        match site.dice.index(4) {
+        match self.dice.index(4) {
             0 if !server.is_gateway => return self.replace_machine(&server).await,
             1 | 2 if self.has_snapshots(&server) => {
                 self.roll_back_machine(&server, outage).await;
@@ -254,10 +297,10 @@ impl Operator<'_> {
     /// Upgrades one machine, rolls one back, or finalizes.
     pub(super) async fn upgrade(&self) -> Checked {
         let site = self.site;
-        let rolls_back = site.dice.happens(0.15);
+        let rolls_back = self.dice.happens(0.15);
         let mut servers = site.servers();
         servers.retain(|server| server.runs_former_release() != rolls_back);
-        let Some(server) = site.dice.pick(servers) else {
+        let Some(server) = self.dice.pick(servers) else {
             if !rolls_back {
                 self.insist(None, "upgrade finalize").await?;
                 self.is_finalized.set(true);
@@ -284,14 +327,14 @@ impl Operator<'_> {
     }
 
     /// A drive that has failed a write takes none until its server restarts.
-    pub(crate) async fn restart_suspect_drives(&self) {
+    pub(crate) async fn restart_suspect_drives(&self, health: &Value) {
         let site = self.site;
+        let is_suspect = |drive: &Rc<Drive>| {
+            let nodes = health["nodes"].as_array().into_iter().flatten();
+            let mut entries = nodes.filter_map(|node| node["drives"].as_array()).flatten();
+            entries.any(|entry| entry["path"] == *drive.path && entry["state"] == "suspect")
+        };
         for server in site.servers() {
-            let list = server.ask(site, "/v1/drives").await;
-            let is_suspect = |drive: &Rc<Drive>| {
-                let mut entries = list.as_array().into_iter().flatten();
-                entries.any(|entry| entry["path"] == *drive.path && entry["state"] == "suspect")
-            };
             if server.drives().iter().any(is_suspect) {
                 site.timeline.step(format_args!("{server} has a suspect drive, and restarts"));
                 let outage = server.stop(site, StopKind::Terminate);

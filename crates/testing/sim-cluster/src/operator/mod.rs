@@ -10,6 +10,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use sim_linux::Dice;
 
 use crate::clients::Clients;
 use crate::http::Request;
@@ -47,6 +48,8 @@ pub(crate) struct Operator<'a> {
     site: &'a Rc<Site>,
     weather: &'a Weather,
     clients: &'a Clients,
+    /// For the decisions of the present job.
+    dice: Dice,
     backup: RefCell<Option<restores::SavedBackup>>,
     /// A drive with damage that the product cannot know of yet. No loss is safe then, whatever health says.
     rotten: RefCell<Option<Rc<Drive>>>,
@@ -54,12 +57,18 @@ pub(crate) struct Operator<'a> {
 }
 
 impl<'a> Operator<'a> {
-    pub(crate) fn new(site: &'a Rc<Site>, weather: &'a Weather, clients: &'a Clients) -> Self {
+    pub(crate) fn new(
+        site: &'a Rc<Site>,
+        weather: &'a Weather,
+        clients: &'a Clients,
+        dice: Dice,
+    ) -> Self {
         let is_finalized = Cell::new(!site.plan.starts_on_former_release);
         Self {
             site,
             weather,
             clients,
+            dice,
             backup: RefCell::default(),
             rotten: RefCell::default(),
             is_finalized,
@@ -72,7 +81,7 @@ impl<'a> Operator<'a> {
 
     /// Does one job after the other, until the faults have ended.
     pub(crate) async fn work(&self) -> Checked {
-        let dice = &self.site.dice;
+        let dice = self.dice.split();
         // The replicas of the metadata spread in the first seconds.
         self.site.sleep(Duration::from_secs(dice.one_of(&[0, 5]))).await;
         let servers = self.site.servers().into_iter();
@@ -81,8 +90,9 @@ impl<'a> Operator<'a> {
         let mut jobs: Vec<OperatorJob> = JOBS.into_iter().filter(|_| dice.happens(0.4)).collect();
         jobs.extend(vec![OperatorJob::TryLoss; 1 + jobs.len() / 2]);
         while !self.weather.has_ended() {
+            self.dice.replace(dice.split());
             match dice.one_of(&jobs) {
-                _ if !self.is_finalized.get() && dice.happens(0.6) => self.upgrade().await?,
+                _ if !self.is_finalized.get() && self.dice.happens(0.6) => self.upgrade().await?,
                 OperatorJob::AddDrive => self.add_drive().await?,
                 OperatorJob::RetireDrives => self.retire_drives().await?,
                 OperatorJob::AddMachine => self.add_machine().await?,
@@ -91,7 +101,7 @@ impl<'a> Operator<'a> {
                 OperatorJob::TakeSnapshots => self.take_snapshots().await,
                 OperatorJob::TryLoss => self.try_loss().await?,
             }
-            self.site.sleep_up_to(Duration::from_secs(4)).await;
+            self.site.sleep(dice.up_to(Duration::from_secs(4))).await;
         }
         Ok(())
     }
@@ -129,15 +139,16 @@ impl<'a> Operator<'a> {
                     format!("{STEP_TIME:?} after the faults, still waiting {goal}: {why}");
                 return Err(Finding::new("the cluster recovers", evidence));
             }
-            if self.weather.has_ended() {
-                self.restart_suspect_drives().await;
+            if self.weather.has_ended() && world.now() > began + Duration::from_secs(5) {
+                let health = self.site.running_server().ask(self.site, "/health").await;
+                self.restart_suspect_drives(&health).await;
             }
             let rotten = self.rotten.borrow().clone();
             if rotten.is_some_and(|drive| self.site.owner(&drive).refusal().is_some()) {
                 Box::pin(self.replace_rotten_drive()).await?;
             }
             let pause = (world.now() - began) / 5;
-            self.site.sleep(pause.clamp(Duration::from_millis(500), Duration::from_secs(5))).await;
+            self.site.sleep(pause.clamp(Duration::from_secs(1), Duration::from_secs(5))).await;
         }
     }
 

@@ -58,7 +58,7 @@ impl Operator<'_> {
         join_all(servers.iter().map(|server| server.stopped(site))).await;
 
         let first =
-            site.dice.pick(servers.iter().filter(|it| !it.is_gateway)).expect("one has drives");
+            self.dice.pick(servers.iter().filter(|it| !it.is_gateway)).expect("one has drives");
         site.world.write_file(first.machine, FILE, &backup.bytes);
         let restored = self.run(first, &format!("meta restore {FILE} --yes")).await;
         if !restored.is_success {

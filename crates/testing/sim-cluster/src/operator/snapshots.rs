@@ -32,11 +32,15 @@ impl Operator<'_> {
         let spare_machines = health["metadata"]["machines_may_be_lost_now"].as_u64();
         for server in servers {
             server.may_snapshot_lead_alone.set(spare_machines.is_none_or(|count| count == 0));
-            server.root_snapshot.replace(Some(site.world.snapshot(server.root)));
-            for drive in server.drives() {
-                drive.snapshot.replace(Some(site.world.snapshot(drive.disk())));
-            }
+            copy_disks(&server, |disk| site.world.snapshot(disk));
         }
+    }
+
+    /// Copies the disks of a machine that was permitted to stop, with the marks of its orderly stop.
+    pub(super) fn snapshot_stopped(&self, server: &Server) {
+        self.site.timeline.count("a stopped machine is copied");
+        server.may_snapshot_lead_alone.set(false);
+        copy_disks(server, |disk| self.site.world.copy(disk));
     }
 
     pub(super) fn has_snapshots(&self, server: &Server) -> bool {
@@ -62,6 +66,13 @@ impl Operator<'_> {
         if calm.is_some() {
             site.sleep(MEETING_TIME).await;
         }
+    }
+}
+
+fn copy_disks(server: &Server, image_of: impl Fn(DiskId) -> DiskImage) {
+    server.root_snapshot.replace(Some(image_of(server.root)));
+    for drive in server.drives() {
+        drive.snapshot.replace(Some(image_of(drive.disk())));
     }
 }
 

@@ -204,7 +204,7 @@ impl Server {
             format!("--admin-listen=0.0.0.0:{ADMIN_PORT}"),
             "--console-listen=off".to_owned(),
             "--access-log=off".to_owned(),
-            // Two rare paths are logged only at this level.
+            // Some rare paths are logged only at this level.
             "--log-level=info,kv_raft::network=debug,kv_raft::shared=debug".to_owned(),
         ];
         arguments.extend(site.plan.settings.iter().cloned());
@@ -242,9 +242,14 @@ impl Server {
         self.start(site);
     }
 
+    /// Clients, faults and the operator ignore the machine from now on, but it keeps running.
+    pub(crate) fn take_out_of_service(&self) {
+        self.is_in_service.set(false);
+    }
+
     /// Switches the machine off for good.
     pub(crate) fn scrap(&self, site: &Site) {
-        self.is_in_service.set(false);
+        self.take_out_of_service();
         let _never_ends = self.stop(site, StopKind::PowerCut);
     }
 

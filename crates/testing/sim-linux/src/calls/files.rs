@@ -29,6 +29,12 @@ impl Call<'_> {
         Ok(&mut self.kernel.disks[id.0])
     }
 
+    /// As [`Self::disk`], for a call that changes the file system.
+    pub(super) fn thawed_disk(&mut self, id: DiskId) -> Result<&mut Disk, Stop> {
+        self.hang_on(id, DiskFault::Frozen)?;
+        self.disk(id)
+    }
+
     fn hang_on(&mut self, id: DiskId, fault: DiskFault) -> Result<(), Stop> {
         let disk = &mut self.kernel.disks[id.0];
         if disk.fault != Some(fault) {
@@ -64,7 +70,7 @@ impl Call<'_> {
         if self.kernel.objects[file.object].flags & libc::O_ACCMODE == libc::O_RDONLY {
             return fail(libc::EBADF);
         }
-        self.kernel.disks[file.disk.0].tree.node_mut(file.inode).modified = self.wall_time();
+        self.thawed_disk(file.disk)?.tree.node_mut(file.inode).modified = self.wall_time();
         Ok(file)
     }
 

@@ -49,7 +49,7 @@ impl Call<'_> {
     ) -> Result<Inode, Stop> {
         let mode = mode & 0o7777 & !self.image().umask;
         let now = self.wall_time();
-        Ok(self.disk(place.disk)?.tree.create(&place.path, kind, mode, now)?)
+        Ok(self.thawed_disk(place.disk)?.tree.create(&place.path, kind, mode, now)?)
     }
 
     fn real_path(&self, path: &str) -> Option<PathBuf> {
@@ -144,6 +144,7 @@ impl Call<'_> {
 
     pub(super) fn remove(&mut self, directory: u64, text: u64, flags: i32) -> Reply {
         let path = self.locate(directory, text)?;
+        self.thawed_disk(path.disk)?;
         let inode = self.find(&path)?;
         let now = self.wall_time();
         let tree = &mut self.disk(path.disk)?.tree;
@@ -162,7 +163,7 @@ impl Call<'_> {
             return fail(libc::EXDEV);
         }
         let now = self.wall_time();
-        self.disk(from.disk)?.tree.rename(&from.path, &to.path, now)?;
+        self.thawed_disk(from.disk)?.tree.rename(&from.path, &to.path, now)?;
         Ok(0)
     }
 

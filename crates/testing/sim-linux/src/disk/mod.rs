@@ -45,6 +45,8 @@ pub enum DiskFault {
     Hangs,
     /// Syncs do not return; the page cache serves the other calls.
     SyncsHang,
+    /// Calls that would change the file system do not return, as after `fsfreeze`.
+    Frozen,
     /// Each sync takes up to this much longer.
     Slow(Duration),
     /// Reads fail with this probability.
@@ -165,7 +167,11 @@ impl Disk {
 
     /// What a power cut would leave now. It often keeps all or none of the unsynced changes.
     pub(crate) fn image(&self, dice: &Dice) -> DiskImage {
-        let chance = dice.one_of(&[0.0, 0.2, 0.5, 0.8, 1.0]);
+        self.image_keeping(dice.one_of(&[0.0, 0.2, 0.5, 0.8, 1.0]), dice)
+    }
+
+    /// An image that has each unsynced change with the probability `chance`.
+    pub(crate) fn image_keeping(&self, chance: f64, dice: &Dice) -> DiskImage {
         DiskImage(self.tree.after_power_cut(self.model.names, chance, dice))
     }
 
