@@ -92,9 +92,9 @@ pub trait Disk: Send + Sync + 'static {
         None
     }
 
-    /// Waits while the file system of `dir` is frozen, and fails if it is read-only. Writes nothing.
-    fn check_writable(&self, dir: &Path) -> io::Result<()> {
-        let _ = dir;
+    /// Tests the file system of `file` and writes nothing. Waits while it is frozen; fails if it is dead, read-only or out of inodes.
+    fn probe(&self, file: &Path) -> io::Result<()> {
+        let _ = file;
         Ok(())
     }
 

@@ -17,7 +17,7 @@ use runtime::disk::{Disk, Lock, Space};
 use types::{DriveId, RefillId};
 
 use crate::hang_watch::{HangWatch, WatchedCall};
-use crate::{DriveState, DriveStatus, ShardError, StoreOptions};
+use crate::{DriveState, DriveStatus, ShardError, StoreOptions, identity};
 
 /// The file system is asked for its room, and whether it is there, again after this long, or after
 /// [`REFRESH_BYTES`].
@@ -108,6 +108,16 @@ impl ReadFailures {
 struct Room {
     space: Space,
     at: Duration,
+    fault: Option<FileSystemFault>,
+    /// Until then a refusal counts that the free bytes do not explain, as that of a quota.
+    refuses_until: Duration,
+}
+
+/// A fault that the last look has found, and that may end by itself.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FileSystemFault {
+    Unreadable,
+    OutOfInodes,
 }
 
 impl Drive {
@@ -123,7 +133,12 @@ impl Drive {
         lock: Box<dyn Lock>,
         options: StoreOptions,
     ) -> io::Result<Self> {
-        let room = Room { space: disk.space(dir)?, at: runtime.clock.monotonic() };
+        let room = Room {
+            space: disk.space(dir)?,
+            at: runtime.clock.monotonic(),
+            fault: None,
+            refuses_until: Duration::ZERO,
+        };
         Ok(Self {
             rotates: disk.rotates(dir),
             file_system: disk.device(dir)?,
@@ -259,6 +274,9 @@ impl Drive {
         if is_full(error) && !call.starts_with("sync") {
             tracing::warn!(drive = %self.id, path = %path.display(), "the file system is full");
             self.look();
+            if self.room_bytes() > REFRESH_BYTES {
+                self.room.lock().refuses_until = self.runtime.clock.monotonic() + REFUSAL_LIFE;
+            }
             return ShardError::Full { drive: self.id, available: self.space().available };
         }
         match self.is_in_place() {
@@ -326,7 +344,10 @@ impl Drive {
 
     /// Room on the file system by the last look, less what was written and promised since.
     pub(crate) fn space(&self) -> Space {
-        let space = self.room.lock().space;
+        let Room { space, fault, .. } = *self.room.lock();
+        if fault == Some(FileSystemFault::OutOfInodes) {
+            return Space { available: 0, ..space };
+        }
         let written = self.written.load(Ordering::Relaxed);
         let promised = self.reserved.load(Ordering::Relaxed).saturating_add(written);
         Space { available: space.available.saturating_sub(promised), ..space }
@@ -345,14 +366,14 @@ impl Drive {
         let _alone = self.look_lock.lock();
         let (at, written) = (self.runtime.clock.monotonic(), self.written.load(Ordering::Relaxed));
         let space = self.disk.space(&self.dir);
+        let mut fault = None;
         if matches!(self.is_in_place(), Ok(false)) {
             self.lose();
-        } else if let Err(error) = self.disk.check_writable(&self.dir)
-            && !self.is_suspect()
-        {
-            self.suspect("write", &self.dir, &error);
+        } else {
+            fault = self.probe();
         }
         let mut room = self.room.lock();
+        room.fault = fault;
         room.at = at;
         if let Ok(space) = space {
             let has_expired = at >= *self.refused_at.lock() + REFUSAL_LIFE;
@@ -364,6 +385,25 @@ impl Drive {
         }
         drop(room);
         self.is_looking.store(false, Ordering::SeqCst);
+    }
+
+    /// Finds the faults that an idle drive would hide. May wait.
+    fn probe(&self) -> Option<FileSystemFault> {
+        let error = self.disk.probe(&identity::path(&self.dir)).err()?;
+        let fault = match error.kind() {
+            io::ErrorKind::ReadOnlyFilesystem => {
+                if !self.is_suspect() {
+                    self.suspect("write", &self.dir, &error);
+                }
+                return None;
+            }
+            io::ErrorKind::StorageFull => FileSystemFault::OutOfInodes,
+            _ => FileSystemFault::Unreadable,
+        };
+        if self.room.lock().fault != Some(fault) {
+            tracing::warn!(drive = %self.id, path = %self.dir.display(), %error, "the drive's file system fails its probe");
+        }
+        Some(fault)
     }
 
     /// Room was given back: a drive that takes no shards, or soon will not, has another look. May wait.
@@ -383,7 +423,7 @@ impl Drive {
         self.reads.begin(&*self.runtime.clock)
     }
 
-    fn hangs(&self) -> bool {
+    pub(crate) fn hangs(&self) -> bool {
         let clock = &*self.runtime.clock;
         [&self.writes, &self.reads, &self.looks].into_iter().any(|watch| watch.hangs(clock))
     }
@@ -391,7 +431,14 @@ impl Drive {
     pub(crate) fn status(&self) -> DriveStatus {
         let (space, refused) = (self.space(), self.refused.load(Ordering::Relaxed));
         let room = self.room_in(space);
-        let state = if self.closed.load(Ordering::SeqCst) || self.hangs() {
+        let Room { fault, refuses_until, .. } = *self.room.lock();
+        let is_unreadable = fault == Some(FileSystemFault::Unreadable);
+        let missing_bytes = match refused {
+            _ if self.runtime.clock.monotonic() < refuses_until => RESERVED_MAX_BYTES,
+            u64::MAX => 0,
+            bytes => bytes.saturating_sub(room),
+        };
+        let state = if self.closed.load(Ordering::SeqCst) || self.hangs() || is_unreadable {
             DriveState::Away
         } else if self.is_suspect() {
             DriveState::Suspect
@@ -406,7 +453,7 @@ impl Drive {
             capacity_bytes: space.total,
             available_bytes: space.available,
             room_bytes: room,
-            missing_bytes: if refused == u64::MAX { 0 } else { refused.saturating_sub(room) },
+            missing_bytes,
             used_bytes: self.used_bytes.load(Ordering::Relaxed),
             shards: self.shards.load(Ordering::Relaxed),
             quarantine_bytes: self.quarantine_bytes.load(Ordering::Relaxed),

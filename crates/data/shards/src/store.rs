@@ -45,6 +45,9 @@ const CALLS_MAX: usize = 1024;
 /// How long closing waits for the disk.
 const CLOSE_DEADLINE: Duration = Duration::from_secs(10);
 
+/// How often a look that waits asks whether the disk hangs.
+const HANG_POLL: Duration = Duration::from_secs(1);
+
 /// KiB of small shards that may wait for the thread that writes segments.
 pub(crate) const QUEUE_KIB: usize = 64 * 1024;
 
@@ -61,6 +64,8 @@ pub struct Store {
     stopped: Option<StopMark>,
     /// See [`Store::mark_stop`].
     stopping: Mutex<Option<u64>>,
+    /// Held by the thread of a look, so that a disk that hangs keeps only one.
+    look_turn: Arc<Semaphore>,
 }
 
 /// What the parts of a store share.
@@ -194,7 +199,8 @@ impl Store {
         let (done, counted) = watch::channel(false);
         count(&core, done);
         let (appender, stopping) = (Mutex::new(thread), Mutex::default());
-        Ok(Arc::new(Self { identity, core, appender, counted, stopped, stopping }))
+        let look_turn = Arc::new(Semaphore::new(1));
+        Ok(Arc::new(Self { identity, core, appender, counted, stopped, stopping, look_turn }))
     }
 
     /// Who this drive is.
@@ -452,17 +458,31 @@ impl Store {
         self.core.drive.status()
     }
 
-    /// The drive's figures after a look at its file system that begins now. A disk that hangs never answers.
+    /// The drive's figures after a look at its file system that begins now. With a disk that hangs it waits until the
+    /// drive counts as away.
     pub async fn look_now(&self) -> DriveStatus {
         let drive = self.core.drive.clone();
         if !drive.options.has_threads() {
             drive.look();
             return drive.status();
         }
-        // A thread of its own: behind the reads of a busy drive it would wait long for an answer that needs no disk.
+        let mut look = std::pin::pin!(self.look_on_thread());
+        while !drive.hangs() {
+            if runtime::timeout(&*drive.runtime.clock, HANG_POLL, &mut look).await.is_some() {
+                break;
+            }
+        }
+        drive.status()
+    }
+
+    /// Behind the reads of a busy drive, a look would wait long for an answer that needs no disk.
+    async fn look_on_thread(&self) {
+        let turn = self.look_turn.clone().acquire_owned().await;
+        let drive = self.core.drive.clone();
         let (reply, answer) = oneshot::channel();
         let looking = spawn_essential("shard-look", move || {
             drive.look();
+            drop(turn);
             let _ = reply.send(());
         });
         match looking {
@@ -471,7 +491,6 @@ impl Store {
         }
         // An error means that there was no look: then what is known counts.
         let _ = answer.await;
-        self.core.drive.status()
     }
 
     /// Returns when all shards that were there at the start are counted, or the store is closed.

@@ -323,3 +323,21 @@ async fn a_drive_is_away_for_as_long_as_its_writes_hang() {
     hanging.await.expect("ends").expect("is written");
     assert_eq!(store.status().state, DriveState::Up);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_look_that_hangs_answers_that_the_drive_is_away() {
+    let (store, gate, _, clock) = timed_store();
+    gate.set_shut(true);
+    let looking = tokio::spawn({
+        let store = store.clone();
+        async move { store.look_now().await }
+    });
+    gate.wait_for(1);
+    while !looking.is_finished() {
+        clock.advance(Duration::from_secs(1));
+        tokio::task::yield_now().await;
+    }
+    assert_eq!(looking.await.expect("ends").state, DriveState::Away);
+    assert_eq!(store.look_now().await.state, DriveState::Away);
+    gate.set_shut(false);
+}

@@ -14,6 +14,7 @@ mod hang;
 mod loss;
 mod power_cut;
 mod prepared;
+mod probe;
 mod scrub;
 mod seeks;
 mod store;

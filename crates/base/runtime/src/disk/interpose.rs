@@ -27,6 +27,11 @@ pub trait Interposer: Send + Sync + 'static {
         self.intercept(Call::Space, path, || inner.space(path))
     }
 
+    /// Answers [`Disk::probe`].
+    fn probe(&self, inner: &dyn Disk, file: &Path) -> io::Result<()> {
+        inner.probe(file)
+    }
+
     /// Answers [`File::sync`] for the file that was opened as `path`.
     fn sync(&self, inner: &dyn File, path: &Path) -> io::Result<()> {
         self.intercept(Call::Sync, path, || inner.sync())
@@ -95,6 +100,10 @@ impl<I: Interposer> Disk for Interposed<I> {
 
     fn space(&self, path: &Path) -> io::Result<Space> {
         self.by.space(&*self.inner, path)
+    }
+
+    fn probe(&self, file: &Path) -> io::Result<()> {
+        self.by.probe(&*self.inner, file)
     }
 
     fn stamp(&self, path: &Path) -> io::Result<Stamp> {

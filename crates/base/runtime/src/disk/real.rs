@@ -148,10 +148,28 @@ impl Disk for RealDisk {
         rotates_in_sysfs(&Path::new("/sys/dev/block").join(number))
     }
 
-    fn check_writable(&self, dir: &Path) -> io::Result<()> {
+    fn probe(&self, file: &Path) -> io::Result<()> {
+        use rustix::io::Errno;
+
+        /// Left for the metadata, without which no object could be deleted.
+        const SPARE_INODES: u64 = 64;
+        // Other errors concern the file or this process, such as its limit of descriptors.
+        let of_file_system = |error: io::Error| match Errno::from_io_error(&error) {
+            Some(Errno::IO | Errno::NODEV | Errno::NOTCONN | Errno::ROFS | Errno::STALE) => {
+                Err(error)
+            }
+            _ => Ok(()),
+        };
+        let read = fs::File::open(file).and_then(|file| file.read_at(&mut [0], 0));
+        read.map(drop).or_else(of_file_system)?;
         // Linux asks the file system for write access before it looks for the name.
-        match fs::remove_file(dir.join(".undercroft-never-exists")) {
-            Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => Err(error),
+        fs::remove_file(file.with_extension("never-exists")).or_else(of_file_system)?;
+        match rustix::fs::statvfs(file) {
+            // A file system without a fixed number of inodes reports none.
+            Ok(stat) if stat.f_files > 0 && stat.f_favail < SPARE_INODES => Err(io::Error::new(
+                io::ErrorKind::StorageFull,
+                "the file system has no free inodes",
+            )),
             _ => Ok(()),
         }
     }

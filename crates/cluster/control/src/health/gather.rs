@@ -191,6 +191,9 @@ impl ServerHealth {
         // An unverified drive is no part of the outage: that would raise the suspicion that objects are unreadable.
         let unverified = those(|(_, status, _)| status.refill.is_some_and(is_unverified));
         let refilling = &those(|(_, status, _)| status.refill.is_some()) - &unverified;
+        // A disk that has failed some calls may fail the next read too.
+        let suspect = those(|(_, status, _)| status.state == DriveState::Suspect);
+        let unverified = &unverified | &(&suspect - &refilling);
         let unwritable = those(|(_, status, _)| status.state != DriveState::Up);
         let doubtful = those(|(drive, _, is_now)| !is_now || drive.state == DriveRole::Out);
         let machines: BTreeSet<_> = layout.active().map(|drive| drive.node).collect();

@@ -32,7 +32,7 @@ pub(super) enum Need {
     Census,
     StoredObjects,
     NewObjects,
-    /// The objects also do without the drives that are unverified.
+    /// The objects also do without the drives that are suspect or unverified.
     VerifiedShards,
     WritableDrives,
     /// A majority of the voters have room and reach each other.
@@ -55,7 +55,9 @@ impl Need {
             Self::Census => COUNTING,
             Self::StoredObjects => "some objects would have too few shards to be read",
             Self::NewObjects => "objects that are written now would have too few shards to be read",
-            Self::VerifiedShards => "some objects would depend on drives that are not verified yet",
+            Self::VerifiedShards => {
+                "some objects would depend on drives that are suspect or not verified yet"
+            }
             Self::AnyWritableDrive | Self::OwnWrites | Self::WritableDrives => {
                 "too few drives would be left to write objects"
             }
