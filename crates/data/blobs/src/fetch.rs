@@ -12,7 +12,6 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use net::{Frame, ShardError, ShardId};
 use parking_lot::Mutex;
-use tokio::sync::OnceCell;
 use tracing::field::display;
 use tracing::{Instrument as _, Span, debug, error, warn};
 use types::BlobId;
@@ -30,6 +29,8 @@ use crate::spans;
 const AVOID_WINDOWS: u32 = 16;
 /// A drive that has not answered a read by now will not.
 const READ_MAX: Duration = Duration::from_secs(30);
+/// While a read can go on, a missing shard causes a new look-up at most this often.
+const LOOK_UP_LIFE: Duration = Duration::from_secs(30);
 
 /// Fetches windows of one blob, one after the other, and remembers what it learns about the shards. Clones fetch side by
 /// side, and each learns for itself.
@@ -41,18 +42,24 @@ pub(crate) struct Fetcher {
     codec: Codec,
     shards: Vec<Shard>,
     callbacks: Arc<Callbacks>,
-    has_relocated: bool,
     /// The true copies could not be looked up: what is missing may just be elsewhere, or the blob deleted.
     unsure: bool,
     has_waited: bool,
 }
 
-/// What all clones of a fetcher call only once.
+/// What all clones of a fetcher share.
 struct Callbacks {
     on_damage: OnDamage,
     reported: Mutex<Vec<ShardCopy>>,
     relocate: Option<Relocate>,
-    relocated: OnceCell<Option<Vec<ShardCopy>>>,
+    last_look_up: tokio::sync::Mutex<Option<CopyLookUp>>,
+}
+
+struct CopyLookUp {
+    /// On the monotonic clock.
+    began: Duration,
+    /// `None` if it has failed.
+    copies: Option<Vec<ShardCopy>>,
 }
 
 /// What a read knows of one shard.
@@ -103,7 +110,7 @@ impl Fetcher {
             on_damage,
             reported: Mutex::default(),
             relocate,
-            relocated: OnceCell::new(),
+            last_look_up: tokio::sync::Mutex::default(),
         };
         Self {
             store,
@@ -112,7 +119,6 @@ impl Fetcher {
             codec,
             shards,
             callbacks: Arc::new(callbacks),
-            has_relocated: false,
             unsure: false,
             has_waited: false,
         }
@@ -165,10 +171,12 @@ impl Fetcher {
         let mut running = Running::new();
         let mut pending: Vec<Pending> = Vec::new();
         let mut timer = clock.sleep(READ_MAX);
+        let began = clock.monotonic();
         loop {
             match grid.next() {
                 Next::Complete => break,
-                Next::Hopeless(_) if self.relocated(&mut grid).await => continue,
+                // Shards may move many times during a slow read, so it never fails on an older look-up.
+                Next::Hopeless(_) if self.relocated(&mut grid, began).await => continue,
                 Next::Hopeless(row) => return Err(self.verdict(&grid, row)),
                 Next::Wait(asks) if asks.is_empty() => {}
                 Next::Wait(asks) => {
@@ -300,7 +308,8 @@ impl Fetcher {
                 // What was on a drive that has left the layout has been moved before.
                 let has_left = || self.store.drives.topology().layout.drive(place.drive).is_none();
                 if kind == DamageKind::Missing || (kind == DamageKind::Away && has_left()) {
-                    self.relocated(grid).await;
+                    let now = self.store.runtime.clock.monotonic();
+                    self.relocated(grid, now.saturating_sub(LOOK_UP_LIFE)).await;
                 }
                 self.give_up(ask.shard, place, kind, grid);
             }
@@ -367,19 +376,19 @@ impl Fetcher {
         }
     }
 
-    /// Looks the copies up again, once. Whether any shard is elsewhere than was thought.
-    async fn relocated(&mut self, grid: &mut Grid) -> bool {
+    /// Looks the copies up again, unless a look-up has begun at `since` or later. Whether any shard is elsewhere than was thought.
+    async fn relocated(&mut self, grid: &mut Grid, since: Duration) -> bool {
         let Some(relocate) = &self.callbacks.relocate else { return false };
-        if std::mem::replace(&mut self.has_relocated, true) {
-            return false;
+        // Held during the look-up, so that clones share it.
+        let mut last = self.callbacks.last_look_up.lock().await;
+        if last.as_ref().is_none_or(|last| last.began < since) {
+            let began = self.store.runtime.clock.monotonic();
+            *last = Some(CopyLookUp { began, copies: relocate(self.id).await });
         }
-        let copies = self.callbacks.relocated.get_or_init(|| relocate(self.id)).await;
-        let Some(copies) = copies.clone() else {
-            self.unsure = true;
-            return false;
-        };
+        let copies = last.as_ref().and_then(|last| last.copies.clone());
+        self.unsure = copies.is_none();
         let mut moved = false;
-        for copy in copies {
+        for copy in copies.into_iter().flatten() {
             let index = usize::from(copy.index);
             let Some(shard) = self.shards.get_mut(index) else { continue };
             if shard.place != Some(copy) {

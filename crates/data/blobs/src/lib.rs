@@ -129,7 +129,7 @@ pub struct Damage {
 /// Called at most once per shard and read for each copy that could not be used. Must not block.
 pub type OnDamage = Arc<dyn Fn(BlobId, Damage) + Send + Sync>;
 
-/// Called at most once per read, when a copy is not where the hint says: the true copies, from the blob's
+/// Called now and then during a read, when a copy is not where the hint says: the true copies, from the blob's
 /// record; `None` when that cannot be read.
 pub type Relocate = Arc<dyn Fn(BlobId) -> BoxFuture<'static, Option<Vec<ShardCopy>>> + Send + Sync>;
 

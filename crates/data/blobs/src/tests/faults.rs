@@ -257,3 +257,29 @@ async fn a_blob_that_was_written_with_shards_missing_reads_without_new_damage() 
     assert_same(&bench.read_all(&blob).await.expect("four are there"), &bytes);
     assert_eq!(bench.damage(), vec![]);
 }
+
+#[tokio::test]
+async fn a_slow_read_follows_shards_that_move_again_and_again() {
+    let bytes = pattern(48 << 20);
+    let bench = Bench::new("2+1", 3);
+    let blob = bench.write(&bytes).await.expect("healthy drives");
+    let record = Arc::new(parking_lot::Mutex::new(blob.clone()));
+    let relocate: Relocate = Arc::new({
+        let record = record.clone();
+        move |_| Box::pin(std::future::ready(Some(record.lock().copies.clone())))
+    });
+    let stream = bench.store.open(blob.clone(), 0..blob.len, bench.on_damage(), Some(relocate));
+    let mut stream = stream.await.expect("all are there");
+    let mut got = Vec::new();
+    let mut moves = 0;
+    while let Some(piece) = stream.next().await {
+        got.extend_from_slice(&piece.expect("all are somewhere"));
+        if got.len() > moves * (8 << 20) {
+            let mut record = record.lock();
+            record.copies = (0..3).map(|index| move_away(&bench, &record, index)).collect();
+            bench.clock.advance(Duration::from_millis(1));
+            moves += 1;
+        }
+    }
+    assert_same(&got, &bytes);
+}
