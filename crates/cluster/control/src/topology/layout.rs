@@ -1,17 +1,22 @@
 //! Changes of drive roles in the layout, and the checks that protect data from them. The operations on nodes and on drives share both.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use host::records::{RecordError, change_layout};
 use kv::{KvStatus, MemberState};
 use net::DriveState;
-use objects::{Failure, Leaving, RemovalError};
+use objects::{DriveRemoval, Failure, Leaving, RemovalError};
 use placement::{Drive, DriveRole, Layout, LayoutError};
 use types::{DriveId, ErrorKind};
 
 use crate::handles::Control;
 use crate::operation::OperationError;
 use crate::topology::losses;
+
+/// How long a removal waits for the machines to report their open reads.
+const READS_PATIENCE: Duration = Duration::from_secs(5);
+const READS_POLL: Duration = Duration::from_millis(250);
 
 /// The layout was not changed.
 #[derive(Debug, thiserror::Error)]
@@ -32,6 +37,12 @@ pub enum LayoutChangeError {
         /// Their size.
         bytes: u64,
     },
+    /// An open read may need shards on the drives.
+    #[error(
+        "a download may still read shards there, or a machine that is offline has not reported its downloads. Nothing was \
+         changed: try again later, or use --forced, which breaks such a download"
+    )]
+    StillRead,
     /// A metadata replica on the drive still votes.
     #[error(
         "drive {0} still has a replica of the metadata: drain it first and wait until `undercroft status` says that \
@@ -69,6 +80,7 @@ impl OperationError for LayoutChangeError {
         match self {
             Self::InUse(_)
             | Self::NotEmpty { .. }
+            | Self::StillRead
             | Self::HasReplica(_)
             | Self::HasStore { .. }
             | Self::Needed(_) => ErrorKind::Conflict,
@@ -135,10 +147,23 @@ pub(crate) async fn remove_empty(
         for drive in removal.drives() {
             check_no_metadata(control, drive).await?;
         }
+        await_reads(control, &removal).await?;
         removal.commit().await.map_err(unstored)
     })
     .await?;
     follow_removal(control).await
+}
+
+async fn await_reads(control: &Control, removal: &DriveRemoval) -> Result<(), LayoutChangeError> {
+    let clock = &control.runtime.clock;
+    let deadline = clock.monotonic() + READS_PATIENCE;
+    while removal.may_be_read().await? {
+        if clock.monotonic() >= deadline {
+            return Err(LayoutChangeError::StillRead);
+        }
+        clock.sleep(READS_POLL).await;
+    }
+    Ok(())
 }
 
 /// Removes drives with all that they hold. [`check_forced_removal`] comes first.

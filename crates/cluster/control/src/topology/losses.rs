@@ -66,6 +66,9 @@ pub struct DataLoss {
     pub lost_objects: u64,
     /// The unreadable ones that are readable with these drives, and that wait for repair or for another drive.
     pub savable_objects: u64,
+    /// Unfinished multipart uploads that lose a part.
+    #[serde(default)]
+    pub lost_uploads: u64,
 }
 
 impl DataLoss {
@@ -87,6 +90,11 @@ impl DataLoss {
         let waiting = self.unreadable_objects.saturating_sub(lost);
         if waiting > 0 {
             text += &format!(" {waiting} of them cannot be read until other drives return.");
+        }
+        if self.lost_uploads > 0 {
+            let uploads =
+                counted(self.lost_uploads, "unfinished upload loses", "unfinished uploads lose");
+            text += &format!(" {uploads} parts, which their clients must send again.");
         }
         text
     }
@@ -191,6 +199,7 @@ pub async fn count(control: &Control, going: &[DriveId]) -> Result<DataLoss, Fai
                 unreadable_objects: unreadable.total(),
                 lost_objects: lost.total(),
                 savable_objects: savable.total(),
+                lost_uploads: lost.uploads(),
             });
         }
     }

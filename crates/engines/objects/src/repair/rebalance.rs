@@ -128,15 +128,14 @@ impl Engine {
     /// Whether anything would be missed without this drive: a blob that something refers to has a copy there. A write that
     /// began under an older layout may make it true again, so a removal uses [`Self::judge_removal`].
     /// Blobs without references may still lie there: they never get
-    /// another one, and count only while a hold or a slow read may keep them. Goes over blob records up to the first that is needed.
+    /// another one, and count only while a hold may keep them. Goes over blob records up to the first that is needed.
     ///
     /// # Errors
     /// As the metadata store has them.
     #[runtime::boxed]
     pub async fn is_needed(&self, drive: DriveId) -> Result<bool, Failure> {
         let (mut homes, mut from) = (Homes::default(), None);
-        // Collection soon takes the blobs that no read has pinned, so those need not be told apart.
-        let keeps_retired = self.keeps_retired().await? || !self.pinned().await?.is_empty();
+        let keeps_retired = self.keeps_retired().await?;
         loop {
             let mut there = Vec::new();
             let mut look = |token, blob: BlobLocation| {

@@ -1,6 +1,6 @@
 //! Takes drives out of the stored layout. [`crate::metadata::layout_guard`] explains how this excludes concurrent writes.
 
-use kv::{Batch, control};
+use kv::{Batch, Slices, control};
 use object_records::Record as _;
 use object_records::hold::{self, Hold};
 use placement::{Drive, DriveRole, Layout, LayoutError};
@@ -47,6 +47,8 @@ pub struct DriveRemoval {
     layout_revision: Revision,
     /// The revision of the claim, unless the removal abandons the data.
     claim: Option<Revision>,
+    /// Set if the drives still have blobs that have lost their references, up to this revision.
+    retired_by: Option<Revision>,
 }
 
 impl Engine {
@@ -56,10 +58,14 @@ impl Engine {
     /// [`RemovalError`].
     #[runtime::boxed]
     pub async fn judge_removal(&self, leaving: Leaving) -> Result<DriveRemoval, RemovalError> {
-        let removal = kv::transact(&self.inner.runtime, || self.claim_removal(leaving)).await?;
+        let mut removal = kv::transact(&self.inner.runtime, || self.claim_removal(leaving)).await?;
         for drive in &removal.drives {
             if self.is_needed(drive.id).await? {
                 return Err(RemovalError::NotEmpty(drive.id));
+            }
+            if self.remaining(drive.id).await?.copies > 0 {
+                let settled = self.inner.kv.settled(Slices::ALL).await;
+                removal.retired_by = Some(settled.map_err(Failure::from)?);
             }
         }
         Ok(removal)
@@ -94,6 +100,7 @@ impl Engine {
             next,
             layout_revision: *revision,
             claim: None,
+            retired_by: None,
         })
     }
 
@@ -137,6 +144,19 @@ impl DriveRemoval {
         &self.drives
     }
 
+    /// Whether an open read on any machine may need a deleted or re-encoded blob on the drives. Machines report their reads
+    /// every few seconds, so the answer may be yes for that long without one.
+    ///
+    /// # Errors
+    /// [`Failure`].
+    #[runtime::boxed]
+    pub async fn may_be_read(&self) -> Result<bool, Failure> {
+        let Some(retired_by) = self.retired_by else { return Ok(false) };
+        self.engine.report_oldest_read().await?;
+        // Collection soon takes the blobs that no read has pinned, so those need not be told apart.
+        Ok(self.engine.horizon().await? < retired_by || !self.engine.pinned().await?.is_empty())
+    }
+
     /// Stores the layout without the drives, and returns it. `None` if the layout has changed, or a drive that is not
     /// active has got a shard: prepare the removal again.
     ///
@@ -144,7 +164,7 @@ impl DriveRemoval {
     /// [`Failure`]; after [`Failure::Unknown`] the drives may be removed.
     #[runtime::boxed]
     pub async fn commit(self) -> Result<Option<Layout>, Failure> {
-        let Self { engine, drives, next, layout_revision, claim } = self;
+        let Self { engine, drives, next, layout_revision, claim, .. } = self;
         if drives.is_empty() {
             return Ok(Some(next));
         }

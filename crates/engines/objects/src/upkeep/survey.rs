@@ -68,6 +68,11 @@ impl ObjectCount {
         self.multipart.extend(&blob.owners.multipart);
     }
 
+    /// The number of open uploads, which [`Self::total`] leaves out.
+    pub fn uploads(&self) -> u64 {
+        self.multipart.values().filter(|versions| **versions == 0).count() as u64
+    }
+
     /// The number of versions.
     pub fn total(&self) -> u64 {
         self.single + self.multipart.values().sum::<u64>()

@@ -253,3 +253,34 @@ async fn a_plain_put_commits_once_and_in_one_slice() {
     let slices = bed.commits.slices.lock().clone();
     assert_eq!(Vec::from_iter(slices.iter().map(|it| it.iter().count())), [1]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_upload_that_lost_a_part_with_banned_drives_replaces_no_object() {
+    let bed = Bed::new().await;
+    let world = &bed.world;
+    world.put("a", b"old").await;
+    let [first, second] = [world.begin("b").await, world.begin("a").await];
+    let etag = world.part("b", first, 1, &bytes(LARGE, 1)).await.etag;
+    world.part("a", second, 1, &bytes(LARGE, 1)).await;
+    bed.assign(ONE, DriveRole::Out).await;
+    bed.assign(TWO, DriveRole::Out).await;
+    world.complete("b", first, &[(1, &etag)]).await.expect("three shards remain");
+    bed.assign(DriveId::new(3), DriveRole::Out).await;
+    let completed = world.complete("a", second, &[(1, &etag)]).await;
+    assert!(matches!(completed, Err(CompleteError::InvalidPart { number: 1 })), "{completed:?}");
+    assert_eq!(world.get("a").await.as_deref(), Some(&b"old"[..]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removal_sees_a_read_of_a_deleted_object_that_has_no_pin() {
+    let world = World::new().await;
+    world.put("film", &bytes(6 << 20, 1)).await;
+    let download = world.engine.get_object(world.on("film").await, GetRequest::default()).await;
+    world.delete("film").await;
+    let draining = world.layout.with_change(ONE, |drive| drive.state = DriveRole::Draining);
+    store(&world, &draining.expect("a drive")).await;
+    let removal = world.engine.judge_removal(Leaving::Drive(ONE)).await.expect("no object");
+    assert!(removal.may_be_read().await.expect("an answer"));
+    read(download.expect("an object").body).await.expect("the body");
+    assert!(!removal.may_be_read().await.expect("an answer"));
+}
