@@ -165,6 +165,16 @@ impl MachineArgs {
         file.nodes.iter().map(|node| of_file(&file, node, None)).collect()
     }
 
+    /// Appends those of `drives`, which are absolute, that `--data` lacks.
+    pub fn include_drives(&mut self, drives: Vec<PathBuf>) {
+        for drive in drives {
+            let is_it = |given: &PathBuf| absolute(given).is_ok_and(|given| given == drive);
+            if !self.data.iter().any(is_it) {
+                self.data.push(drive);
+            }
+        }
+    }
+
     /// The drives, as they were given.
     pub fn data(&self) -> &[PathBuf] {
         &self.data

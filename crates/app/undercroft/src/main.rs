@@ -18,6 +18,7 @@ mod listeners;
 mod logs;
 mod process;
 mod running;
+mod self_restart;
 mod server;
 mod signals;
 mod tables;
@@ -27,8 +28,7 @@ mod traces;
 mod web_console;
 mod website;
 
-use std::os::unix::process::CommandExt as _;
-use std::process::{self as system, ExitCode};
+use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -39,7 +39,7 @@ use systemd::ServiceNotifier;
 use cli::{BenchCommand, Command};
 use config::{ServerArgs, ServerConfig};
 use invocation::Invocation;
-use server::CutOff;
+use self_restart::SelfRestart;
 
 /// How long tasks that are left may take when a server has ended.
 const END_PATIENCE: Duration = Duration::from_secs(1);
@@ -63,19 +63,11 @@ fn main() -> ExitCode {
                 return check::usage(usage);
             }
             eprintln!("undercroft: {error:#}");
-            if error.is::<CutOff>() || error.is::<host::recovery::Superseded>() {
-                eprintln!("undercroft: it could not start again: {}", start_again());
+            if let Some(restart) = error.downcast_ref::<SelfRestart>() {
+                eprintln!("undercroft: it could not start again: {}", restart.run());
             }
             ExitCode::FAILURE
         }
-    }
-}
-
-/// Runs the program anew in this process, as it was started. Comes back only when that fails.
-fn start_again() -> std::io::Error {
-    match std::env::current_exe() {
-        Ok(program) => system::Command::new(program).args(std::env::args_os().skip(1)).exec(),
-        Err(error) => error,
     }
 }
 
@@ -93,7 +85,8 @@ fn run(mut command: Command, resolved: &ResolvedSettings) -> anyhow::Result<Exit
             let config = ServerConfig::dev(args)?;
             run_server(|service| server::run(config, traces, service))?;
         }
-        Command::Serve(args) => {
+        Command::Serve(mut args) => {
+            self_restart::continue_with(&mut args);
             if args.machine.is_all() {
                 run_server(|service| together::run(args, traces, service))?;
             } else {

@@ -64,6 +64,7 @@ mod setup_files;
 mod sharded;
 mod sharing;
 mod standby;
+mod starts;
 mod sts;
 mod survival;
 mod switched_off;

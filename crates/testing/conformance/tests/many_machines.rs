@@ -13,9 +13,9 @@ const LIMIT: Duration = Duration::from_secs(240);
 const WARM_UP: Duration = Duration::from_millis(400);
 
 /// Machines, and the server of each.
-struct Fleet {
-    machines: Vec<Machine>,
-    servers: Vec<Server>,
+pub(crate) struct Fleet {
+    pub(crate) machines: Vec<Machine>,
+    pub(crate) servers: Vec<Server>,
 }
 
 impl Fleet {
@@ -123,21 +123,28 @@ fn eight_machines_bear_losses_and_changes_and_clients_notice_none() {
     fleet.machines[0].await_settled(5, 8);
     go_on("one was wiped, and both are back", 2);
 
-    let ninth = fleet.machines[0].invite(Place::Here);
-    fleet.join(ninth);
-    fleet.machines[0].await_settled(5, 9);
-    go_on("a ninth has come", 2);
-    let leaving = fleet.machines[0].node();
-    fleet.machines[1].ask(&["node", "drain", &leaving]);
-    let drained = Instant::now();
-    while !fleet.machines[1].try_ask(&["node", "remove", &leaving]).status.success() {
-        assert!(drained.elapsed() < LIMIT, "its data does not move: {}", fleet.servers[0].log());
-        fleet.servers.iter().for_each(|server| server.run_worker("rebalance"));
-        std::thread::sleep(Duration::from_secs(1));
+    // The cluster simulator grows and drains clusters under load, and `machines.rs` proves that on real sockets.
+    if soak::is_on() {
+        let ninth = fleet.machines[0].invite(Place::Here);
+        fleet.join(ninth);
+        fleet.machines[0].await_settled(5, 9);
+        go_on("a ninth has come", 2);
+        let leaving = fleet.machines[0].node();
+        fleet.machines[1].ask(&["node", "drain", &leaving]);
+        let drained = Instant::now();
+        while !fleet.machines[1].try_ask(&["node", "remove", &leaving]).status.success() {
+            assert!(
+                drained.elapsed() < LIMIT,
+                "its data does not move: {}",
+                fleet.servers[0].log()
+            );
+            fleet.servers.iter().for_each(|server| server.run_worker("rebalance"));
+            std::thread::sleep(Duration::from_secs(1));
+        }
+        fleet.servers.remove(0).kill9();
+        fleet.machines.remove(0);
+        go_on("the first was drained and is gone", 3);
     }
-    fleet.servers.remove(0).kill9();
-    fleet.machines.remove(0);
-    go_on("the first was drained and is gone", 3);
 
     let figures = churns.map(Churn::finish);
     // Those under way when something was killed: each of six writers has one.
@@ -214,7 +221,7 @@ fn a_drive_of_twice_the_size_holds_twice_the_data_and_no_more_moves_than_has_to(
 }
 
 /// Three machines for which others are gone after seconds.
-fn impatient_fleet() -> Fleet {
+pub(crate) fn impatient_fleet() -> Fleet {
     let impatient = |mut machine: Machine| {
         machine.launch = machine.launch.arg("--repair-after").arg("3s");
         machine

@@ -17,19 +17,19 @@ mod serving;
 mod shutdown;
 mod site;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use anyhow::{Context, bail};
 use api_admin::MetricsHandle;
 use control::metadata::CHANGES_WAIT;
 use host::clock;
-use host::cluster::{CLOSE_DEADLINE, Cluster, Opener};
+use host::cluster::{CLOSE_DEADLINE, Cluster, Opener, Places, ReplicaAppeared};
 use host::ephemeral;
 use host::forming::ClusterForming;
 use host::home::MachineFiles;
 use host::node::{Node, NodeFiles};
 use host::places::Mode;
-use host::recovery::RestoreFence;
+use host::recovery::{RestoreFence, Superseded};
 use kv::Kv as _;
 use kv::transfer::Switch;
 use membership::nodes::Role;
@@ -43,11 +43,12 @@ use tokio::task::AbortHandle;
 
 use self::engine::serve;
 use self::expiry::ExpiringCredentials;
-pub(crate) use self::shutdown::CutOff;
+use self::shutdown::CutOff;
 use crate::auditing::Auditing;
 use crate::config::{Purpose, ServerConfig};
 use crate::listeners::EarlyListeners;
 use crate::process;
+use crate::self_restart::SelfRestart;
 use crate::signals;
 use crate::traces::export;
 
@@ -66,11 +67,19 @@ pub(crate) async fn run(
 ) -> anyhow::Result<()> {
     let (passed, fence) = oneshot::channel::<Option<RestoreFence>>();
     let superseded = async { Some(fence.await.ok()??.superseded().await) };
-    tokio::select! {
-        served = Box::pin(run_machine(config, traces, service, passed)) => served,
+    let places = OnceLock::new();
+    let served = tokio::select! {
+        served = Box::pin(run_machine(config, traces, service, passed, &places)) => served,
         // Requests do not drain: whatever they wrote would be lost.
         Some(superseded) = superseded => Err(superseded.into()),
-    }
+    };
+    let needs_restart = |cause: &anyhow::Error| {
+        cause.is::<CutOff>() || cause.is::<Superseded>() || cause.is::<ReplicaAppeared>()
+    };
+    served.map_err(|cause| match needs_restart(&cause) {
+        true => SelfRestart { cause, drives: places.get().map(|it| it.paths()) }.into(),
+        false => cause,
+    })
 }
 
 async fn run_machine(
@@ -78,6 +87,7 @@ async fn run_machine(
     traces: Option<Exporter>,
     service: ServiceNotifier,
     passed: oneshot::Sender<Option<RestoreFence>>,
+    places: &OnceLock<Arc<Places>>,
 ) -> anyhow::Result<()> {
     process::prepare();
     let guard = signals::guard_start(config.shares_process).context(NO_SIGNALS)?;
@@ -113,6 +123,7 @@ async fn run_machine(
     service.status("Starting: opening the drives and the metadata");
     drop(passed.send(RestoreFence::pass(&opener).await?));
     let mut cluster = opener.open().await?;
+    places.get_or_init(|| cluster.places.clone());
     let first = cluster.kv.clone();
     let front = Switch::new(first.clone(), runtime.clock.clone(), CHANGES_WAIT);
     cluster.kv = front.clone();

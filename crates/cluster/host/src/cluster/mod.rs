@@ -25,6 +25,7 @@ mod standing;
 mod store;
 mod survey;
 mod takeover;
+mod waiting;
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -33,7 +34,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use erasure::Geometry;
-use kv::{Kv, KvError};
+use kv::Kv;
 use membership::nodes::Role;
 use net::LocalTransport;
 use placement::{Drive, DriveRole, DriveTier, Layout, LayoutError};
@@ -59,6 +60,7 @@ pub(crate) use restored::note_dirs;
 pub use standing::ReplicaStanding;
 pub use survey::{Found, look_at};
 pub use takeover::DriveTakeover;
+pub use waiting::ReplicaAppeared;
 
 use crate::home::MachineFiles;
 use crate::metadata::cluster_move::refuse_if_left;
@@ -132,8 +134,6 @@ pub struct Opener<'a> {
 pub const CLOSE_DEADLINE: Duration = Duration::from_secs(10);
 /// How long another machine may take to become the leader of the metadata when this one ends.
 const HAND_OVER: Duration = Duration::from_secs(2);
-/// How soon the metadata is asked again whether it answers.
-const ASK_AGAIN: Duration = Duration::from_secs(1);
 
 impl Opener<'_> {
     /// Opens the cluster, making it first if there is nothing.
@@ -141,9 +141,18 @@ impl Opener<'_> {
     /// # Errors
     /// A [`Refusal`] when starting would be wrong; other errors when the disk or the metadata store fails.
     pub async fn open(self) -> anyhow::Result<Cluster> {
-        let Opened { store, names, former } = self.open_store().await?;
-        let opened = self.open_with(&store, &names).await;
-        match opened {
+        let Opened { store, names, former, replica_drives } = self.open_store().await?;
+        let opened = async {
+            if let Some(node) = &self.node {
+                let kv = self.records(&store);
+                self.wait_for(node, &*kv, &replica_drives).await?;
+                if let metadata::Store::Replicas(raft) = &store {
+                    node.compare_with_peers(raft, &*kv).await?;
+                }
+            }
+            self.open_with(&store, &names).await
+        };
+        match opened.await {
             Ok(cluster) => {
                 let settled = self.settle(cluster, former).await;
                 if settled.is_err() {
@@ -349,36 +358,14 @@ impl Opener<'_> {
         self.node_id().or_else(|| self.node.as_ref()?.named())
     }
 
-    /// This machine's id, if it is one of several; it waits for the records then. Refuses records of a newer format.
+    /// This machine's id, if it is one of several. Refuses records of a newer format.
     async fn check_node(&self, kv: &dyn Kv) -> anyhow::Result<Option<NodeId>> {
         let known = self.node_id();
-        if self.node.is_some() {
-            self.wait_for(kv).await?;
-        }
         check_format(kv, self.speaks).await?;
         if known.is_none() && !self.needs_no_identity(kv).await? {
             return Err(Refusal::NoNode { meta: self.meta.to_owned() }.into());
         }
         Ok(known)
-    }
-
-    /// Waits for the records, which need a majority of their replicas: after a power cut machines come back one by one.
-    async fn wait_for(&self, kv: &dyn Kv) -> anyhow::Result<()> {
-        let mut refusals = 0;
-        loop {
-            match kv.revision().await {
-                Ok(_) => return Ok(()),
-                Err(KvError::Unavailable(why)) => {
-                    let why = self.check_admitted(&mut refusals).await?.unwrap_or(why);
-                    tracing::warn!(
-                        why,
-                        "the metadata does not answer yet; waiting for other machines"
-                    );
-                    self.runtime.clock.sleep(ASK_AGAIN).await;
-                }
-                Err(error) => return Err(error).context("the metadata cannot be read"),
-            }
-        }
     }
 
     /// Whether this machine has any: one that only serves clients needs none.

@@ -28,6 +28,14 @@ impl Places {
         places.get(&drive).cloned().unwrap_or_default()
     }
 
+    /// The directories of all drives that have one, in order.
+    pub fn paths(&self) -> Vec<PathBuf> {
+        let places = self.places.read().unwrap_or_else(PoisonError::into_inner);
+        let mut paths: Vec<PathBuf> = places.values().filter_map(|it| it.path.clone()).collect();
+        paths.sort();
+        paths
+    }
+
     /// From now on this is known of it.
     pub fn set(&self, drive: DriveId, place: Place) {
         let mut places = self.places.write().unwrap_or_else(PoisonError::into_inner);

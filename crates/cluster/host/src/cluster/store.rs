@@ -29,6 +29,8 @@ pub(super) struct Opened {
     pub(super) store: Store,
     pub(super) names: Names,
     pub(super) former: Former,
+    /// The drives on which a replica was found.
+    pub(super) replica_drives: Vec<PathBuf>,
 }
 
 /// What former starts left.
@@ -93,7 +95,8 @@ impl Opener<'_> {
             }
             .into());
         }
-        Ok(Opened { store, names, former })
+        let replica_drives = with_replica(&survey, &seen).map(|it| it.slot.path.clone()).collect();
+        Ok(Opened { store, names, former, replica_drives })
     }
 
     fn open_single(&self) -> anyhow::Result<Store> {
@@ -299,6 +302,7 @@ impl Opener<'_> {
                 single.close(CLOSE_DEADLINE).await.context("closing the former metadata store")?;
                 if let Some(node) = &self.node {
                     node.host(&raft);
+                    node.compare_with_peers(&raft, &*raft).await?;
                 }
                 cluster.store = Store::Replicas(raft);
                 cluster.kv = self.records(&cluster.store);

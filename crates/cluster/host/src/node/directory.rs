@@ -107,6 +107,24 @@ impl Directory {
         known.change(|known| known.formerly_shut_out = nodes);
     }
 
+    pub(super) fn has_shut_out(&self) -> bool {
+        let known = self.known();
+        !known.shut_out.as_ref().unwrap_or(&known.formerly_shut_out).is_empty()
+    }
+
+    /// Stops refusing `nodes` until the records are read again, because a peer with newer records trusts them.
+    pub(super) fn readmit(&self, nodes: &BTreeSet<NodeId>) {
+        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
+        for node in nodes {
+            if known.is_shut_out(*node) {
+                tracing::info!(%node, "a peer with newer metadata trusts a machine that was banned");
+                known.change(|known| {
+                    known.shut_out.as_mut().unwrap_or(&mut known.formerly_shut_out).remove(node);
+                });
+            }
+        }
+    }
+
     /// Makes new connections for all further calls; those under way go on.
     pub(super) fn reconnect(&self) {
         let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
@@ -296,5 +314,12 @@ mod tests {
         directory.set_formerly_shut_out([new].into());
         directory.replace(BTreeMap::new(), None);
         assert!(!directory.admits(new) && !Membership::admits(&directory, new));
+
+        for shut_out in [None, Some([new].into())] {
+            directory.replace(BTreeMap::new(), shut_out);
+            assert!(directory.has_shut_out() && !directory.admits(new));
+            directory.readmit(&[new].into());
+            assert!(directory.admits(new), "its ban was lifted");
+        }
     }
 }

@@ -8,6 +8,7 @@ mod directory;
 mod files;
 mod joining;
 mod old_copy;
+mod peer_knowledge;
 mod restores;
 mod serving;
 mod session_reaper;
@@ -18,6 +19,7 @@ mod upkeep_lease;
 mod worker_status;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
@@ -119,6 +121,9 @@ pub struct Node {
     gossip: Mutex<Weak<Gossip>>,
     /// On the monotonic clock.
     metadata_read_at: Mutex<Option<Duration>>,
+    /// Unset with an outside database.
+    history: OnceLock<HistoryId>,
+    followed_revision: AtomicU64,
     runtime: Runtime,
 }
 
@@ -151,6 +156,8 @@ impl Node {
             hearing: Mutex::new(None),
             gossip: Mutex::default(),
             metadata_read_at: Mutex::default(),
+            history: OnceLock::new(),
+            followed_revision: AtomicU64::new(0),
             runtime,
         };
         if let Some((facts, identity)) = found {
@@ -206,9 +213,17 @@ impl Node {
         Lines::new(self.directory.clone(), Service::Replicas)
     }
 
-    /// From here on others reach these replicas.
+    /// From here on other replicas reach these. So do all machines, unless these may be an old copy: then
+    /// [`Self::compare_with_peers`] must come first.
     pub fn host(&self, raft: &Arc<Raft>) {
         self.services.replicas.set(Arc::new(ForReplicas(raft.clone())));
+        self.history.get_or_init(|| raft.history());
+        if !raft.may_be_old_copy() {
+            self.serve_records(raft);
+        }
+    }
+
+    fn serve_records(&self, raft: &Arc<Raft>) {
         self.services.records.set(Arc::new(ForRecords(raft.clone())));
     }
 

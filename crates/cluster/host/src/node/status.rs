@@ -22,6 +22,7 @@ use types::{DriveId, NodeId, UnixMillis};
 use super::Node;
 use super::connectivity::Connectivity;
 use super::directory::Directory;
+use super::peer_knowledge::FollowedRecords;
 use super::upkeep_lease::UpkeepLease;
 use super::worker_status::WorkerStatus;
 use crate::keyring::{KeyringFiles, KeyringHolders, OtherMachines};
@@ -116,7 +117,10 @@ pub struct NodeStatus {
     pub(super) load_percent: u8,
     /// What it reaches; absent before 0.5.
     #[serde(default)]
-    connectivity: Option<Connectivity>,
+    pub(super) connectivity: Option<Connectivity>,
+    /// How far it has followed the replicated metadata; absent before 0.5.
+    #[serde(default)]
+    pub(super) followed: Option<FollowedRecords>,
 }
 
 impl NodeStatus {
@@ -212,6 +216,7 @@ impl StatusServer {
             keyring_holders: Some(self.keyring.holders()),
             load_percent: self.engine.throttle().load_percent(),
             connectivity: self.node.upgrade().map(|node| node.connectivity()),
+            followed: self.node.upgrade().and_then(|node| node.followed_records()),
         }
     }
 

@@ -176,11 +176,12 @@ impl SyncWorker {
 
     async fn look(&mut self) -> anyhow::Result<()> {
         self.follow_sweeps().await?;
-        let revision = Some(self.kv.settled(kv::Slices::CONTROL).await?);
-        if self.looked != revision || self.routed != self.followed.node.directory.version() {
+        let revision = self.kv.settled(kv::Slices::CONTROL).await?;
+        if self.looked != Some(revision) || self.routed != self.followed.node.directory.version() {
             self.looked = None;
             self.follow_records().await?;
-            self.looked = revision;
+            self.looked = Some(revision);
+            self.followed.node.note_followed(revision);
         }
         self.renewal.step(&self.followed.node).await
     }
@@ -309,7 +310,12 @@ impl Worker for SyncWorker {
     }
 
     async fn step(&mut self) -> Result<Progress, String> {
-        self.look().await.map_err(|error| format!("{error:#}"))?;
+        if let Err(error) = self.look().await {
+            self.followed.node.catch_up_with_peers().await;
+            // The next look that succeeds sets the peers from the records again.
+            self.routed = 0;
+            return Err(format!("{error:#}"));
+        }
         Ok(Progress::Idle(INTERVAL))
     }
 }

@@ -1,0 +1,63 @@
+//! The wait of a start for the metadata. After a power cut, machines and their disks come back one by one.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use kv::{Kv, KvError};
+
+use super::store::with_replica;
+use super::{Opener, survey};
+use crate::metadata::Survey;
+use crate::node::Node;
+
+/// How soon the metadata is asked again whether it answers.
+const ASK_AGAIN: Duration = Duration::from_secs(1);
+
+const STRANDED: &str = "the metadata does not answer yet: this machine has no replica and knows no other machine. Mount \
+     its missing drives. If it runs on an image from before the others joined, replace it: see docs/operate/replace.md";
+
+/// The majority may need a replica that was not there when the start began. Only a new start gives it all the checks that
+/// the others have passed.
+#[derive(Debug, thiserror::Error)]
+#[error("{} has come online with a metadata replica, so the start begins again", .0.display())]
+pub struct ReplicaAppeared(PathBuf);
+
+impl Opener<'_> {
+    /// Waits for a majority of the replicas. `opened` are the drives whose replicas this start has found.
+    pub(super) async fn wait_for(
+        &self,
+        node: &Node,
+        kv: &dyn Kv,
+        opened: &[PathBuf],
+    ) -> anyhow::Result<()> {
+        let mut refusals = 0;
+        loop {
+            let why = match kv.revision().await {
+                Ok(_) => return Ok(()),
+                Err(KvError::Unavailable(why)) => why,
+                Err(error) => return Err(error).context("the metadata cannot be read"),
+            };
+            if let Some(drive) = runtime::off_the_runtime(|| self.further_replica(opened)) {
+                return Err(ReplicaAppeared(drive).into());
+            }
+            let why = self.check_admitted(&mut refusals).await?.unwrap_or(why);
+            if opened.is_empty() && node.known_machines() == 1 {
+                tracing::warn!(why, "{STRANDED}");
+            } else {
+                tracing::warn!(why, "the metadata does not answer yet; waiting for other machines");
+            }
+            node.catch_up_with_peers().await;
+            self.runtime.clock.sleep(ASK_AGAIN).await;
+        }
+    }
+
+    /// A drive with a replica that is not among `opened`. What cannot be read now is looked at again next time.
+    fn further_replica(&self, opened: &[PathBuf]) -> Option<PathBuf> {
+        let seen = survey::look(&self.disk, survey::slots(&*self.disk, self.mode, None).ok()?);
+        let at: Vec<_> = seen.iter().map(|it| (it.slot.path.as_path(), it.identity())).collect();
+        let survey = Survey::new(&self.disk, self.meta, &at).ok()?;
+        let mut drives = with_replica(&survey, &seen).map(|it| it.slot.path.clone());
+        drives.find(|drive| !opened.contains(drive))
+    }
+}

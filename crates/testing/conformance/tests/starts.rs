@@ -1,0 +1,83 @@
+//! Starts of a cluster's machine whose drives are not those of its command line: late, added or old.
+#![allow(clippy::disallowed_methods)] // A test has a clock, threads and files of its own.
+
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use conformance::{Machine, Place, back_off};
+
+use crate::lifecycle::await_health;
+use crate::many_machines::impatient_fleet;
+
+fn await_condition(what: &str, holds: impl Fn() -> bool) {
+    let began = Instant::now();
+    while !holds() {
+        assert!(began.elapsed() < Duration::from_secs(120), "still waiting until {what}");
+        back_off(began);
+    }
+}
+
+#[test]
+fn a_start_that_waits_for_the_metadata_finds_a_disk_that_is_mounted_late() {
+    let machine = Machine::first(Place::Here);
+    machine.start().stop();
+    let [drive, away, log] = ["drive", "away", "log"].map(|name| machine.home.path().join(name));
+    std::fs::rename(&drive, &away).expect("a folder can be moved");
+    let launch = machine.launch.clone().arg(format!("--log-to={}", log.display()));
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            let logged = || std::fs::read_to_string(&log).unwrap_or_default();
+            await_condition("the start waits", || logged().contains("does not answer yet"));
+            std::fs::rename(&away, &drive).expect("a folder can be moved");
+        });
+        let server = launch.start().expect("it starts");
+        await_health(&server, |health| health["status"] == "healthy");
+    });
+}
+
+#[test]
+fn a_machine_that_starts_again_by_itself_keeps_the_drive_that_was_added() {
+    let mut fleet = impatient_fleet();
+    let added = fleet.machines[2].home.path().join("added").display().to_string();
+    fleet.machines[2].ask(&["drive", "add", &added]);
+    fleet.servers[2].freeze();
+    await_condition("the others give it up", || {
+        fleet.servers.iter().any(|server| server.log().contains("what it had begun ends"))
+    });
+    fleet.servers[2].wake();
+    fleet.servers[2].await_new_start("It starts again");
+    fleet.machines[2].await_answer(&["drive", "list"], |drives| {
+        let mut drives = drives.as_array().into_iter().flatten();
+        drives.any(|drive| drive["path"] == added && drive["state"] == "up")
+    });
+}
+
+#[test]
+fn a_gateway_proves_that_the_only_replica_is_an_old_copy() {
+    let machine = Machine::first(Place::Here);
+    let server = machine.start();
+    let gateway = machine.invite_gateway(Place::Here);
+    let _front = gateway.start();
+    let [drive, copy, newest] = ["drive", "copy", "newest"].map(|it| machine.home.path().join(it));
+    server.stop();
+    let copied = Command::new("cp").arg("-a").args([&drive, &copy]).status();
+    assert!(copied.expect("cp starts").success());
+
+    let server = machine.start();
+    // The gateway shows the new role only once it has followed the records.
+    let id = machine.ask(&["drive", "list"])[0]["id"].as_str().expect("an id").to_owned();
+    machine.ask(&["drive", "disable", &id]);
+    gateway.await_answer(&["drive", "list"], |drives| drives.to_string().contains("disabled"));
+    server.stop();
+    let exchange = |out, back| {
+        std::fs::rename(&drive, out).expect("a folder can be moved");
+        std::fs::rename(back, &drive).expect("a folder can be moved");
+    };
+    exchange(&newest, &copy);
+    for _ in 0..2 {
+        let said = machine.launch.start().expect_err("it is refused").said;
+        assert!(said.contains("has read newer metadata"), "{said}");
+    }
+    exchange(&copy, &newest);
+    machine.start().stop();
+}
