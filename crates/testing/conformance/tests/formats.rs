@@ -224,6 +224,22 @@ fn a_pair_of_sites_of_format_4_goes_on_where_it_stopped() {
 }
 
 #[test]
+fn a_store_of_format_5_opens_whole_and_collects_what_its_dead_process_had_pinned() {
+    soak::needs!(Python);
+    let scratch = Scratch::new();
+    unpack_golden("format-5.tar.xz", &scratch);
+    let check = || conformance::check(&scratch, &["--dir=data".to_owned()]);
+    assert_eq!(check().report["counts"]["blobs"], 4);
+    let server = started(&scratch);
+    step(&server, &scratch, "check").succeed();
+    server.quiesce(LIMIT);
+    server.stop();
+    let checked = check();
+    checked.assert_spotless();
+    assert_eq!(checked.report["counts"]["blobs"], 3);
+}
+
+#[test]
 fn kept_identities_policies_and_acls_decide_as_they_did() {
     soak::needs!(Python);
     let scratch = Scratch::new();

@@ -87,7 +87,9 @@ fn clients_go_on_while_the_disk_of_a_leader_a_follower_or_shards_hangs() {
     let mut load = Load::start("hangs", &server, &scratch);
     let churn = Churn::start("churn", &server, &scratch);
 
-    for state in [None, Some("follower"), Some("leader")] {
+    // The cluster simulator hangs drives in every role, so the leader's alone proves the real disk.
+    let states = soak::size(vec![Some("leader")], vec![None, Some("follower"), Some("leader")]);
+    for state in states {
         disk.wake();
         let drive = drive_with(&server, state);
         load.await_more(SOME);
@@ -130,7 +132,7 @@ fn a_machine_whose_own_replica_hangs_uses_those_of_others() {
         Client::script("faults/dataset.py", server, &clients).args(&[step, name]).succeed();
     };
     dataset(&running[0].0, "fill", "base");
-    for state in ["follower", "leader"] {
+    for state in soak::size(vec!["leader"], vec!["follower", "leader"]) {
         let drive = drive_with(&running[0].0, Some(state));
         let is_home = |machine: &Machine| machine.home.path().join("drive") == drive.path;
         let (server, disk) = &running[machines.iter().position(is_home).expect("its machine")];

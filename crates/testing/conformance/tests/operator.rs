@@ -85,6 +85,12 @@ fn a_mixed_cluster_serves_rolls_back_and_is_finalized() {
 }
 
 #[test]
+fn a_cluster_of_format_4_rolls_back_and_is_finalized() {
+    soak::needs!(Python);
+    play_steps("1,1,1+former+format4", "upgrade");
+}
+
+#[test]
 fn the_voters_keep_their_majority_when_one_of_two_dead_drives_is_removed_at_once() {
     soak::needs!(Python);
     play_steps("6", "remove_too_many_drives");

@@ -65,7 +65,7 @@ class Machine:
         self.url = free_url() if "url" in options else None
         self.s3_address = f"{ADDRESS}:0"
         self.is_former = "former" in options
-        self.former_format = 2
+        self.former_format = 4 if "format4" in options else 2
         self.process: subprocess.Popen[bytes] | None = None
         self.log = home / "log"
         self._log_offset = 0
