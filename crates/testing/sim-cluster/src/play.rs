@@ -18,7 +18,7 @@ use crate::operator::Operator;
 use crate::site::{CommandOutput, Site};
 use crate::timeline::Timeline;
 use crate::weather::Weather;
-use crate::{Checked, Finding, plan};
+use crate::{Checked, Finding, plan, service};
 
 /// After the faults, the cluster is healthy within this time.
 const HEALING_TIME: Duration = Duration::from_secs(240);
@@ -111,7 +111,9 @@ async fn play(site: &Rc<Site>) -> Checked {
         Ok(())
     };
     let operations = async {
-        futures::try_join!(faults, operator.work())?;
+        let is_damage_known = || operator.rotten_drive().is_none();
+        let balancer = service::watch_readiness(site, &clients, &weather, is_damage_known);
+        futures::try_join!(faults, balancer, operator.work())?;
         clients.set_state(ClientState::Ended).await;
         Ok(())
     };
@@ -119,9 +121,13 @@ async fn play(site: &Rc<Site>) -> Checked {
     clients.ledger.check()?;
 
     heal(site, &operator).await?;
+    let ends_with_loss = dice.happens(0.4);
+    if ends_with_loss {
+        operator.lose_tolerated_drives().await;
+    }
     let audit = async || clients.audit(&site.any_server()).await;
     within(site, "acknowledged data can be read", Duration::from_secs(20), audit).await?;
-    collect(site, &clients, &operator).await
+    if ends_with_loss { Ok(()) } else { collect(site, &clients, &operator).await }
 }
 
 /// Repeats `attempt` until it succeeds, which it must within `limit`.

@@ -30,6 +30,7 @@ pub(crate) const RARE_PATHS: &[RarePath] = &[
     path("a scrub finds a damaged shard", "a shard is damaged"),
     path("a scrub finds a shard without a record", "no record names a shard"),
     path("a segment has a torn end", "torn records left out"),
+    path("a start begins again for a disk that was mounted late", "so the start begins again"),
     path("a start cannot be recorded, and its drives take no shards", "take no shards until"),
     path("a sweep finds missing shards", "copies are missing; repairs are filed"),
     path("a write fails, because its drives were removed", "its drives were removed meanwhile"),

@@ -10,11 +10,13 @@ use futures::future::try_join_all;
 use crate::clients::{Clients, Served};
 use crate::http::{Request, Slowness};
 use crate::site::{Server, Site};
-use crate::weather::listed;
+use crate::weather::{Weather, listed};
 use crate::{Checked, Finding};
 
 /// The time for an election, for the detection of dead peers, and for the requests that were under way.
 const RECOVERY_TIME: Duration = Duration::from_secs(40);
+/// Health must know of a fault that has lasted this long.
+pub(crate) const NOTICE_TIME: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// The machines that must serve all requests.
@@ -45,7 +47,8 @@ impl MachineProbe {
         clients: &Clients,
         server: Rc<Server>,
         keys: &[String],
-    ) -> Checked<Self> {
+        demand: ServiceDemand,
+    ) -> Checked<Option<Self>> {
         let readiness = async || {
             let response = server
                 .admin(site, Request::new("GET", "/readyz"))
@@ -56,6 +59,9 @@ impl MachineProbe {
             response.map(|it| it.json()["takes_writes"] == true)
         };
         let before = readiness().await;
+        if before.is_none() && demand == ServiceDemand::Ready {
+            return Ok(None);
+        }
         let reads =
             try_join_all(keys.iter().map(|key| clients.get(&server, key, Slowness::default())));
         let (metadata_read, reads, item_write, object_write) = futures::try_join!(
@@ -65,14 +71,14 @@ impl MachineProbe {
             clients.put_sharded(&server)
         )?;
         let after = readiness().await;
-        Ok(Self {
+        Ok(Some(Self {
             server,
             is_ready: before.and(after).is_some(),
             takes_writes: before == Some(true) && after == Some(true),
             metadata_read,
             object_reads: reads.into_iter().collect(),
             writes: item_write.and(object_write),
-        })
+        }))
     }
 
     fn all(&self) -> Served {
@@ -90,6 +96,27 @@ impl MachineProbe {
     }
 }
 
+/// Acts as a load balancer until the faults end: whenever they have stood still for a while, it tries the ready machines.
+pub(crate) async fn watch_readiness(
+    site: &Site,
+    clients: &Clients,
+    weather: &Weather,
+    is_damage_known: impl Fn() -> bool,
+) -> Checked {
+    let mut checked = None;
+    while !weather.has_ended() {
+        site.sleep(PAUSE).await;
+        let changed_at = weather.changed_at();
+        let is_due = checked != Some(changed_at) && site.world.now() >= changed_at + NOTICE_TIME;
+        if is_due && !weather.is_calm() && weather.is_clear_cut() && is_damage_known() {
+            checked = Some(changed_at);
+            let _frozen = weather.freeze(NOTICE_TIME).await;
+            clients.if_working(check(site, clients, ServiceDemand::Ready)).await?;
+        }
+    }
+    Ok(())
+}
+
 /// Sends requests to all running machines until they meet `demand`.
 pub(crate) async fn check(site: &Site, clients: &Clients, demand: ServiceDemand) -> Checked {
     let deadline = site.world.now() + RECOVERY_TIME;
@@ -99,7 +126,9 @@ pub(crate) async fn check(site: &Site, clients: &Clients, demand: ServiceDemand)
         let is_last = site.world.now() >= deadline;
         let running = site.servers().into_iter().filter(|server| server.is_running());
         let probes =
-            try_join_all(running.map(|it| MachineProbe::of(site, clients, it, keys))).await?;
+            try_join_all(running.map(|it| MachineProbe::of(site, clients, it, keys, demand)))
+                .await?;
+        let probes: Vec<MachineProbe> = probes.into_iter().flatten().collect();
         match judge(&probes, demand) {
             Err(_) if !is_last => {
                 site.sleep(PAUSE.max((site.world.now() + RECOVERY_TIME - deadline) / 2)).await

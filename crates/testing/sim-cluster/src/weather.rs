@@ -54,7 +54,8 @@ pub(crate) struct Weather {
     kinds: Vec<usize>,
     active: RefCell<Vec<Rc<ActiveFault>>>,
     changed_at: Cell<Duration>,
-    is_frozen: Cell<bool>,
+    /// The number of [`FrozenWeather`] values.
+    freezes: Cell<usize>,
     has_ended: Cell<bool>,
 }
 
@@ -63,7 +64,7 @@ pub(crate) struct FrozenWeather<'a>(&'a Weather);
 
 impl Weather {
     pub(crate) fn new(site: Rc<Site>, dice: &Dice) -> Self {
-        let share = dice.one_of(&[0.2, 0.5, 1.0]);
+        let share = dice.one_of(&[0.0, 0.1, 0.2, 0.5, 1.0]);
         let mut kinds: Vec<usize> = (0..KINDS).filter(|_| dice.happens(share)).collect();
         kinds.push(dice.index(KINDS));
         Self {
@@ -71,7 +72,7 @@ impl Weather {
             kinds,
             active: RefCell::default(),
             changed_at: Cell::default(),
-            is_frozen: Cell::new(false),
+            freezes: Cell::new(0),
             has_ended: Cell::new(false),
         }
     }
@@ -130,14 +131,14 @@ impl Weather {
 
     async fn wait(&self, time: Duration) {
         let until = self.site.world.now() + time;
-        while self.is_frozen.get() || (self.site.world.now() < until && !self.has_ended()) {
+        while self.freezes.get() > 0 || (self.site.world.now() < until && !self.has_ended()) {
             self.site.sleep_up_to(LOOK).await;
         }
     }
 
     /// Returns when the present faults have lasted for `age`.
     pub(crate) async fn freeze(&self, age: Duration) -> FrozenWeather<'_> {
-        self.is_frozen.set(true);
+        self.freezes.set(self.freezes.get() + 1);
         self.site.sleep((self.changed_at.get() + age).saturating_sub(self.site.world.now())).await;
         FrozenWeather(self)
     }
@@ -150,6 +151,11 @@ impl Weather {
         self.freeze(Duration::ZERO).await
     }
 
+    /// The time at which a fault last began or ended.
+    pub(crate) fn changed_at(&self) -> Duration {
+        self.changed_at.get()
+    }
+
     pub(crate) fn is_calm(&self) -> bool {
         self.active.borrow().is_empty()
     }
@@ -158,7 +164,9 @@ impl Weather {
     pub(crate) fn is_clear_cut(&self) -> bool {
         self.active.borrow().iter().all(|fault| match **fault {
             ActiveFault::Lines(_, fault) => matches!(fault, LineFault::Cut | LineFault::DropsCalls),
-            ActiveFault::Disk(_, _, fault) => matches!(fault, DiskFault::Hangs | DiskFault::Frozen),
+            ActiveFault::Disk(_, _, fault) => {
+                matches!(fault, DiskFault::Hangs | DiskFault::Frozen | DiskFault::ReadsFail(1.0))
+            }
             _ => true,
         })
     }
@@ -321,7 +329,7 @@ impl Weather {
 
 impl Drop for FrozenWeather<'_> {
     fn drop(&mut self) {
-        self.0.is_frozen.set(false);
+        self.0.freezes.set(self.0.freezes.get() - 1);
     }
 }
 

@@ -2,6 +2,8 @@
 
 #![cfg(all(target_os = "linux", target_arch = "x86_64"))]
 
+mod found;
+
 use std::ops::Range;
 use std::process::Command;
 

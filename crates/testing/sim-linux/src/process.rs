@@ -49,7 +49,7 @@ pub(crate) enum OutputStream {
 
 pub(crate) struct Process {
     pub(crate) machine: MachineId,
-    command: GuestCommand,
+    pub(crate) command: GuestCommand,
     /// `None` after its end.
     pub(crate) image: Option<ProcessImage>,
     pub(crate) exit: Option<ProcessExit>,

@@ -130,16 +130,22 @@ impl Clients {
         ];
         let client = async |step: Step| loop {
             self.rest().await;
-            match self.state.get() {
-                ClientState::Ended => return Ok(()),
-                ClientState::Waiting => continue,
-                ClientState::Working => {}
+            if self.state.get() == ClientState::Ended {
+                return Ok(());
             }
-            self.busy.set(self.busy.get() + 1);
-            step(self, &self.site.running_server()).await?;
-            self.busy.set(self.busy.get() - 1);
+            self.if_working(step(self, &self.site.running_server())).await?;
         };
         try_join_all(steps.map(client)).await.map(drop)
+    }
+
+    /// Sends `requests` unless the clients are stopped. A stop waits for them.
+    pub(crate) async fn if_working(&self, requests: impl Future<Output = Checked>) -> Checked {
+        if self.state.get() == ClientState::Working {
+            self.busy.set(self.busy.get() + 1);
+            requests.await?;
+            self.busy.set(self.busy.get() - 1);
+        }
+        Ok(())
     }
 
     async fn rest(&self) {

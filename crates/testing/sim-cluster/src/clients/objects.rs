@@ -234,6 +234,18 @@ impl Clients {
         }
     }
 
+    /// Runs `operation` within an upload, which chooses its drives before and commits afterwards.
+    pub(crate) async fn upload_around(&self, operation: impl Future<Output = Checked>) -> Checked {
+        let slowness = Slowness::new(SLOW_TIME_MAX);
+        let server = self.site.running_server();
+        let upload = self.put_new(&server, self.new_content(LARGE_BYTES), slowness.clone());
+        let operation = async {
+            self.site.sleep(Duration::from_millis(300)).await;
+            operation.await.map(|()| slowness.end())
+        };
+        futures::try_join!(upload, operation).map(drop)
+    }
+
     /// The key of a kept object whose download keeps the server busy.
     pub(crate) fn large_object(&self) -> Option<String> {
         let kept = self.objects.kept.borrow();

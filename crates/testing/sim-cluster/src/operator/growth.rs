@@ -87,7 +87,9 @@ impl Operator<'_> {
     }
 
     pub(super) async fn add_machine(&self) -> Checked {
-        if self.site.plan.transport.is_none() || self.site.servers().len() >= MACHINES_MAX {
+        // Time grows with the square of the machines, and further joins would repeat the same paths.
+        let most = (self.site.plan.drives.len() + 1).clamp(3, MACHINES_MAX);
+        if self.site.plan.transport.is_none() || self.site.servers().len() >= most {
             return Ok(());
         }
         self.join(1 + self.dice.index(2)).await

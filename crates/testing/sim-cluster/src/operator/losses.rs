@@ -1,27 +1,21 @@
 //! Takes away what health or `ok-to-stop` permits, and checks that the rest serves.
-//!
-//! What was taken then returns, returns in an earlier state, or is lost and replaced as docs/operate/replace.md describes.
 
 use std::rc::Rc;
 use std::time::Duration;
 
-use serde_json::Value;
-
-use super::{Operator, Removal};
+use super::Operator;
 use crate::Checked;
 use crate::http::Request;
-use crate::service::{self, ServiceDemand};
+use crate::service::{self, NOTICE_TIME, ServiceDemand};
 use crate::site::{Drive, Outage, Server, StopKind};
 use crate::weather::listed;
 
-/// Health must know of a fault that has lasted this long.
-const NOTICE_TIME: Duration = Duration::from_secs(5);
 /// How long the operator repeats a question whose answer is no.
 const ASKING_TIME: Duration = Duration::from_secs(24);
 const ASKING_PAUSE: Duration = Duration::from_secs(3);
 const ABSENCE_MAX: Duration = Duration::from_secs(8);
 
-enum PermittedLoss {
+pub(super) enum PermittedLoss {
     Drives(Vec<Rc<Drive>>),
     Machines(Vec<(Rc<Server>, Outage)>),
     /// After `ok-to-stop`.
@@ -30,16 +24,18 @@ enum PermittedLoss {
     Banned(Rc<Server>),
     /// Bits have flipped on a drive that stays in use.
     Bits(Rc<Drive>),
+    /// That drive is unplugged.
+    RottenDrive(Rc<Drive>),
 }
 
 impl Operator<'_> {
     /// Asks whether something may be lost, and takes it. Returns `None` if the answer is no.
-    async fn take(
+    pub(super) async fn take(
         &self,
         ask: impl AsyncFn() -> Option<PermittedLoss>,
     ) -> Checked<Option<PermittedLoss>> {
         let _frozen = self.weather.freeze(NOTICE_TIME).await;
-        if !self.weather.is_clear_cut() || self.rotten.borrow().is_some() {
+        if !self.weather.is_clear_cut() {
             return Ok(None);
         }
         // An answer is most likely wrong just when it turns to yes.
@@ -73,8 +69,8 @@ impl Operator<'_> {
         self.site.running_server().ask(self.site, "/health").await["status"] == "healthy"
     }
 
-    async fn stop_if_permitted(&self, server: &Rc<Server>) -> Option<PermittedLoss> {
-        if !self.run(server, "node ok-to-stop").await.is_success {
+    pub(super) async fn stop_if_permitted(&self, server: &Rc<Server>) -> Option<PermittedLoss> {
+        if self.rotten_drive().is_some() || !self.run(server, "node ok-to-stop").await.is_success {
             return None;
         }
         let outage = server.stop(self.site, StopKind::Terminate);
@@ -82,9 +78,8 @@ impl Operator<'_> {
         Some(PermittedLoss::Stopped(server.clone(), outage))
     }
 
-    async fn take_what_health_permits(&self) -> Option<PermittedLoss> {
+    async fn take_what_health_permits(&self, asked: &Rc<Server>) -> Option<PermittedLoss> {
         let site = self.site;
-        let asked = site.running_server();
         let health = asked.ask(site, "/health").await;
         let kinds = if site.plan.zones > 0 {
             &["drives", "machines", "zones"][..]
@@ -92,6 +87,14 @@ impl Operator<'_> {
             &["drives", "machines"]
         };
         let count_of = |kind: &str| health[format!("{kind}_may_be_lost_now")].as_u64().unwrap_or(0);
+        if let Some(drive) = self.rotten_drive() {
+            // Health knows of all damage on the other drives, so its answer holds for this one.
+            (count_of("drives") > 0).then_some(())?;
+            site.timeline
+                .step(format_args!("{asked} says that a drive may be lost: unplugging {drive}"));
+            drive.unplug(site);
+            return Some(PermittedLoss::RottenDrive(drive));
+        }
         let kind = *self.dice.pick(kinds.iter().filter(|kind| count_of(kind) > 0))?;
         let count = count_of(kind);
         let permit = format!("{asked} says that {count} {kind} may be lost");
@@ -103,7 +106,7 @@ impl Operator<'_> {
         }
         if kind == "machines" && self.weather.is_calm() && self.dice.happens(0.2) {
             site.timeline.step(format_args!("{permit}: one is stolen"));
-            return self.ban(&asked).await;
+            return self.ban(asked).await;
         }
         if kind == "drives" {
             let drives = self.some_of(site.drives(), count);
@@ -138,6 +141,34 @@ impl Operator<'_> {
         Some(PermittedLoss::Banned(server))
     }
 
+    /// During a fault the machines may disagree, so it asks one after the other until one says yes.
+    async fn ask_around(
+        &self,
+        ask: impl AsyncFn(&Rc<Server>) -> Option<PermittedLoss>,
+    ) -> Option<PermittedLoss> {
+        let mut servers = self.site.servers();
+        servers.retain(|server| server.is_running());
+        for _ in 0..servers.len().min(if self.weather.is_calm() { 1 } else { 3 }) {
+            let server = servers.remove(self.dice.index(servers.len()));
+            if let Some(loss) = ask(&server).await {
+                return Some(loss);
+            }
+        }
+        None
+    }
+
+    /// Unplugs as many drives as health permits, for good, so that the audit needs every shard that health counts on.
+    pub(crate) async fn lose_tolerated_drives(&self) {
+        let site = self.site;
+        let health = site.any_server().ask(site, "/health").await;
+        let count = health["drives_may_be_lost_now"].as_u64().unwrap_or(0);
+        let drives = self.rotten_drive().map_or_else(|| site.drives(), |drive| vec![drive]);
+        for drive in self.some_of(drives, count) {
+            site.timeline.step(format_args!("{count} drives may be lost: unplugging {drive}"));
+            drive.unplug(site);
+        }
+    }
+
     fn some_of<T>(&self, mut items: Vec<T>, count: u64) -> Vec<T> {
         while items.len() as u64 > count {
             items.remove(self.dice.index(items.len()));
@@ -147,27 +178,41 @@ impl Operator<'_> {
 
     pub(super) async fn try_loss(&self) -> Checked {
         let site = self.site;
-        let loss = match self.dice.happens(0.3) {
-            true => {
-                let running = || site.servers().into_iter().filter(|server| server.is_running());
-                self.take(async || self.stop_if_permitted(&self.dice.pick(running())?).await)
-                    .await?
-            }
-            false => self.take(async || self.take_what_health_permits().await).await?,
+        // The first snapshots are often older than the spread of the metadata.
+        if self.dice.happens(0.5) {
+            let early = site.servers().into_iter().filter(|it| it.may_snapshot_lead_alone.get());
+            self.snapshot(early.collect()).await;
+            site.sleep(ASKING_PAUSE).await;
+        }
+        let asks_to_stop = self.dice.happens(0.35);
+        let ask = async |server: &Rc<Server>| match asks_to_stop {
+            true => self.stop_if_permitted(server).await,
+            false => self.take_what_health_permits(server).await,
         };
+        let loss = self.take(async || self.ask_around(&ask).await).await?;
         site.sleep(self.dice.up_to(ABSENCE_MAX)).await;
         match loss {
             None => {}
             Some(PermittedLoss::Stopped(server, outage)) => {
                 if self.has_snapshots(&server) && self.dice.happens(0.4) {
-                    self.roll_back_machine(&server, outage).await;
+                    self.roll_back_machine(&server, outage).await?;
                 } else {
                     self.snapshot_stopped(&server);
                     site.timeline.step(format_args!("{server} gets a snapshot, and starts"));
                     server.end_outage(site, outage);
                 }
             }
+            Some(PermittedLoss::Banned(server)) if self.dice.happens(0.5) => {
+                let id = self.look_up(&server.drives()[0], "node").await?;
+                self.insist(None, &format!("node enable {id}")).await?;
+                site.timeline.count("a ban is lifted");
+                server.put_into_service(site);
+            }
             Some(PermittedLoss::Banned(server)) => self.replace_machine(&server).await?,
+            Some(PermittedLoss::RottenDrive(drive)) => {
+                self.rotten.take();
+                self.replace_drive(&drive).await?;
+            }
             Some(PermittedLoss::Bits(drive)) => {
                 site.timeline.count("a drive rots while it serves");
                 site.owner(&drive).admin(site, Request::new("POST", "/workers/scrub/run")).await;
@@ -185,173 +230,5 @@ impl Operator<'_> {
             }
         }
         Ok(())
-    }
-
-    /// Decides the fate of an unplugged drive.
-    async fn settle_drive(&self, drive: Rc<Drive>) -> Checked {
-        let site = self.site;
-        let server = site.owner(&drive);
-        let snapshot = drive.snapshot.borrow().clone();
-        let mut scrubs = false;
-        let fate = match (self.dice.index(8), snapshot) {
-            (0 | 1, _) => return self.replace_drive(&drive).await,
-            (2, _) if server.drives().len() > 1 && site.drives().len() > self.drives_min() => {
-                let id = self.look_up(&drive, "id").await?;
-                self.remove(Removal::Drive(&id), true).await?;
-                server.discard_drive(site, &drive);
-                return Ok(());
-            }
-            (3 | 4, Some(snapshot)) => {
-                site.world.restore_disk(drive.disk(), snapshot);
-                "a drive returns in an earlier state"
-            }
-            (5, _) => {
-                self.rot(&drive);
-                scrubs = self.dice.happens(0.5);
-                "a drive returns with flipped bits"
-            }
-            _ => "a drive returns",
-        };
-        site.timeline.step(format_args!("{fate}: {drive}"));
-        site.timeline.count(fate);
-        drive.plug_in(site);
-        if scrubs {
-            // The server needs a moment to find the drive.
-            site.sleep(NOTICE_TIME).await;
-            server.admin(site, Request::new("POST", "/workers/scrub/run")).await;
-        }
-        Ok(())
-    }
-
-    fn rot(&self, drive: &Rc<Drive>) {
-        let site = self.site;
-        for _ in 0..self.dice.within(1..=4) {
-            // Most files are the metadata's, and most bytes are shards.
-            let spares_metadata = self.dice.happens(0.6);
-            let mut files = site.world.files(drive.disk());
-            files.retain(|it| {
-                it.allocated_bytes > 0 && !(spares_metadata && it.path.starts_with("/meta"))
-            });
-            let Some(file) = self.dice.pick(files) else {
-                break;
-            };
-            let offset = site.world.rot(drive.disk(), &file.path).unwrap_or_default();
-            site.timeline.step(format_args!("a bit flips at {offset} of {drive}{}", file.path));
-        }
-        self.rotten.replace(Some(drive.clone()));
-    }
-
-    /// Puts an empty disk in place of an unplugged one.
-    async fn replace_drive(&self, drive: &Rc<Drive>) -> Checked {
-        let site = self.site;
-        let server = site.owner(drive);
-        site.timeline.step(format_args!("{drive} gets an empty disk"));
-        site.timeline.count("a drive is replaced");
-        drive.exchange(site);
-        drive.is_accepted_empty.set(true);
-        drive.plug_in(site);
-        let goal = format!("for the replacement of {drive}");
-        let has_identity = self.until(&goal, async || {
-            if site.world.read_file(server.machine, &format!("{drive}/drive.json")).is_some() {
-                drive.is_accepted_empty.set(false);
-                return Ok(true);
-            }
-            if server.refusal().is_some_and(|why| why.contains("no lost drive was there")) {
-                return Ok(false);
-            }
-            let entry = self.entry(&server, drive).await?.ok_or("it is not listed")?;
-            let id = entry["id"].as_str().unwrap_or_default();
-            Err(self.run(&server, &format!("drive replace {id}")).await.errors)
-        });
-        if has_identity.await? { Ok(()) } else { Box::pin(self.replace_machine(&server)).await }
-    }
-
-    async fn replace_machine(&self, server: &Server) -> Checked {
-        let site = self.site;
-        let drives = server.drives();
-        site.timeline.step(format_args!("{server} is destroyed"));
-        site.timeline.count("a machine is replaced");
-        server.scrap(site);
-        let id = self.look_up(&drives[0], "node").await?;
-        self.join(drives.len()).await?;
-        self.remove(Removal::Machine(&id, None), true).await
-    }
-
-    /// Decides the fate of a machine that is off.
-    async fn settle_machine(&self, server: Rc<Server>, outage: Outage) -> Checked {
-        let site = self.site;
-        match self.dice.index(4) {
-            0 if !server.is_gateway => return self.replace_machine(&server).await,
-            1 | 2 if self.has_snapshots(&server) => {
-                self.roll_back_machine(&server, outage).await;
-                return Ok(());
-            }
-            _ => {}
-        }
-        site.timeline.step(format_args!("a machine returns: {server}"));
-        site.timeline.count("a machine returns");
-        server.end_outage(site, outage);
-        Ok(())
-    }
-
-    /// Upgrades one machine, rolls one back, or finalizes.
-    pub(super) async fn upgrade(&self) -> Checked {
-        let site = self.site;
-        let rolls_back = self.dice.happens(0.15);
-        let mut servers = site.servers();
-        servers.retain(|server| server.runs_former_release() != rolls_back);
-        let Some(server) = self.dice.pick(servers) else {
-            if !rolls_back {
-                self.insist(None, "upgrade finalize").await?;
-                self.is_finalized.set(true);
-                site.timeline.count("an upgrade is finalized");
-            }
-            return Ok(());
-        };
-        // Clients of a cluster that tolerates no stop wait during the restart.
-        let outage = if site.plan.drives.iter().filter(|drives| **drives > 0).count() < 3 {
-            server.stop(site, StopKind::Terminate)
-        } else {
-            match self.take(async || self.stop_if_permitted(&server).await).await? {
-                Some(PermittedLoss::Stopped(_, outage)) => outage,
-                _ => return Ok(()),
-            }
-        };
-        server.stopped(site).await;
-        let step = if rolls_back { "a machine is rolled back" } else { "a machine is upgraded" };
-        site.timeline.step(format_args!("{step}: {server}"));
-        site.timeline.count(step);
-        server.install(site, rolls_back);
-        server.end_outage(site, outage);
-        Ok(())
-    }
-
-    /// A drive that has failed a write takes none until its server restarts.
-    pub(crate) async fn restart_suspect_drives(&self, health: &Value) {
-        let site = self.site;
-        let is_suspect = |drive: &Rc<Drive>| {
-            let nodes = health["nodes"].as_array().into_iter().flatten();
-            let mut entries = nodes.filter_map(|node| node["drives"].as_array()).flatten();
-            entries.any(|entry| entry["path"] == *drive.path && entry["state"] == "suspect")
-        };
-        for server in site.servers() {
-            if server.drives().iter().any(is_suspect) {
-                site.timeline.step(format_args!("{server} has a suspect drive, and restarts"));
-                let outage = server.stop(site, StopKind::Terminate);
-                server.stopped(site).await;
-                server.end_outage(site, outage);
-            }
-        }
-    }
-
-    /// Replaces the drive with flipped bits, if there is one.
-    pub(crate) async fn replace_rotten_drive(&self) -> Checked {
-        let rotten = self
-            .rotten
-            .take()
-            .filter(|it| self.site.drives().iter().any(|other| Rc::ptr_eq(it, other)));
-        let Some(drive) = rotten else { return Ok(()) };
-        drive.unplug(self.site);
-        self.replace_drive(&drive).await
     }
 }

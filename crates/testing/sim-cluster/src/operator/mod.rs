@@ -2,8 +2,10 @@
 
 mod growth;
 mod losses;
+mod replacements;
 mod restores;
 mod snapshots;
+mod upgrades;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -21,7 +23,7 @@ use crate::{Checked, Finding};
 /// Once the faults have ended, each step of the operator succeeds within this time.
 const STEP_TIME: Duration = Duration::from_secs(180);
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum OperatorJob {
     AddDrive,
     RetireDrives,
@@ -51,7 +53,7 @@ pub(crate) struct Operator<'a> {
     /// For the decisions of the present job.
     dice: Dice,
     backup: RefCell<Option<restores::SavedBackup>>,
-    /// A drive with damage that the product cannot know of yet. No loss is safe then, whatever health says.
+    /// A drive with damage that the product cannot know of yet. No other loss is safe then, whatever health says.
     rotten: RefCell<Option<Rc<Drive>>>,
     is_finalized: Cell<bool>,
 }
@@ -89,19 +91,33 @@ impl<'a> Operator<'a> {
         // As with the faults, each run has only some kinds of job.
         let mut jobs: Vec<OperatorJob> = JOBS.into_iter().filter(|_| dice.happens(0.4)).collect();
         jobs.extend(vec![OperatorJob::TryLoss; 1 + jobs.len() / 2]);
+        let spanning_chance = dice.one_of(&[0.0, 0.7]);
         while !self.weather.has_ended() {
             self.dice.replace(dice.split());
             match dice.one_of(&jobs) {
                 _ if !self.is_finalized.get() && self.dice.happens(0.6) => self.upgrade().await?,
-                OperatorJob::AddDrive => self.add_drive().await?,
-                OperatorJob::RetireDrives => self.retire_drives().await?,
-                OperatorJob::AddMachine => self.add_machine().await?,
-                OperatorJob::RetireMachine => self.retire_machine().await?,
-                OperatorJob::BackUpOrRestore => self.back_up_or_restore().await?,
-                OperatorJob::TakeSnapshots => self.take_snapshots().await,
-                OperatorJob::TryLoss => self.try_loss().await?,
+                // A restore waits for all clients.
+                job if job != OperatorJob::BackUpOrRestore
+                    && self.dice.happens(spanning_chance) =>
+                {
+                    self.clients.upload_around(self.carry_out(job)).await?;
+                }
+                job => self.carry_out(job).await?,
             }
             self.site.sleep(dice.up_to(Duration::from_secs(4))).await;
+        }
+        Ok(())
+    }
+
+    async fn carry_out(&self, job: OperatorJob) -> Checked {
+        match job {
+            OperatorJob::AddDrive => self.add_drive().await?,
+            OperatorJob::RetireDrives => self.retire_drives().await?,
+            OperatorJob::AddMachine => self.add_machine().await?,
+            OperatorJob::RetireMachine => self.retire_machine().await?,
+            OperatorJob::BackUpOrRestore => self.back_up_or_restore().await?,
+            OperatorJob::TakeSnapshots => self.take_snapshots().await,
+            OperatorJob::TryLoss => self.try_loss().await?,
         }
         Ok(())
     }
@@ -143,7 +159,7 @@ impl<'a> Operator<'a> {
                 let health = self.site.running_server().ask(self.site, "/health").await;
                 self.restart_suspect_drives(&health).await;
             }
-            let rotten = self.rotten.borrow().clone();
+            let rotten = self.rotten_drive();
             if rotten.is_some_and(|drive| self.site.owner(&drive).refusal().is_some()) {
                 Box::pin(self.replace_rotten_drive()).await?;
             }

@@ -22,7 +22,7 @@ impl Operator<'_> {
     pub(super) async fn back_up_or_restore(&self) -> Checked {
         // A restore would undo the finalize, which the manual leaves to the operator to repeat.
         match self.backup.take().filter(|backup| backup.is_finalized == self.is_finalized.get()) {
-            Some(backup) if self.rotten.borrow().is_none() => self.restore(backup).await,
+            Some(backup) if self.rotten_drive().is_none() => self.restore(backup).await,
             _ => {
                 self.back_up().await;
                 Ok(())

@@ -6,6 +6,7 @@ use std::time::Duration;
 use sim_linux::{DiskId, DiskImage};
 
 use super::Operator;
+use crate::Checked;
 use crate::site::{Outage, Server};
 
 /// The time in which a machine that has started on an old image meets the others.
@@ -49,7 +50,7 @@ impl Operator<'_> {
 
     /// Starts a machine that is off from its snapshots. One that may hold a majority of the metadata replicas must reach the
     /// others then, as docs/operate/health.md demands.
-    pub(super) async fn roll_back_machine(&self, server: &Rc<Server>, outage: Outage) {
+    pub(super) async fn roll_back_machine(&self, server: &Rc<Server>, outage: Outage) -> Checked {
         let site = self.site;
         let leads_alone = server.may_snapshot_lead_alone.get();
         let calm = if leads_alone { Some(self.weather.freeze_when_calm().await) } else { None };
@@ -66,6 +67,14 @@ impl Operator<'_> {
         if calm.is_some() {
             site.sleep(MEETING_TIME).await;
         }
+        drop(calm);
+        // All its drives are mounted, so the other half of the advice applies.
+        if leads_alone
+            && server.stranded_at.get().is_some_and(|at| at + MEETING_TIME / 2 > site.world.now())
+        {
+            self.replace_machine(server).await?;
+        }
+        Ok(())
     }
 }
 

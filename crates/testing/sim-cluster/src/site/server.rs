@@ -24,6 +24,12 @@ const NODE_PORT: u16 = 7400;
 const RESTART_PAUSE: Duration = Duration::from_secs(3);
 /// The operator interrupts a command after this time.
 const COMMAND_PATIENCE: Duration = Duration::from_secs(60);
+/// Lines of the log that no fault explains: a safeguard has caught a mistake of the product.
+const BROKEN_INVARIANTS: [&str; 3] = [
+    "garbage that the blob's record names",
+    "garbage records cannot be read",
+    "messages cannot be read and were skipped",
+];
 
 pub(crate) struct Server {
     index: usize,
@@ -35,6 +41,8 @@ pub(crate) struct Server {
     pub(crate) may_snapshot_lead_alone: Cell<bool>,
     /// The last words of its last server, if that has ended with an error.
     refusal: RefCell<Option<String>>,
+    /// When its start last said that it has no way to the metadata.
+    pub(crate) stranded_at: Cell<Option<Duration>>,
     pub(crate) zone: Option<usize>,
     pub(crate) is_gateway: bool,
     runs_former_release: Cell<bool>,
@@ -91,6 +99,7 @@ impl Site {
             root_snapshot: RefCell::default(),
             may_snapshot_lead_alone: Cell::new(true),
             refusal: RefCell::default(),
+            stranded_at: Cell::default(),
             zone: index.checked_rem(self.plan.zones),
             is_gateway: drives == 0,
             runs_former_release: Cell::new(false),
@@ -338,6 +347,12 @@ impl Server {
             read(&line);
             if line.contains("panicked") {
                 crash(format!("{self}: {line}"));
+            }
+            if BROKEN_INVARIANTS.iter().any(|sign| line.contains(sign)) {
+                site.report(Finding::new("no last safeguard is needed", format!("{self}: {line}")));
+            }
+            if line.contains("knows no other machine") {
+                self.stranded_at.set(Some(site.world.now()));
             }
             last_line = line;
         }

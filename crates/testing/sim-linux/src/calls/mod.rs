@@ -73,7 +73,7 @@ impl Call<'_> {
             libc::SYS_clone => self.clone_thread(a as i32, b, c, d, e),
             libc::SYS_exit | libc::SYS_rt_sigreturn => self.exit_thread(),
             libc::SYS_exit_group => self.exit_process(a as u8),
-            libc::SYS_execve => self.execute(a),
+            libc::SYS_execve => self.execute(a, c),
             libc::SYS_arch_prctl => self.set_storage(a, b),
             libc::SYS_gettid | libc::SYS_set_tid_address => Ok(threads::number(self.thread)),
             libc::SYS_getpid => Ok(self.process_number()),

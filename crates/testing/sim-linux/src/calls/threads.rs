@@ -51,9 +51,16 @@ impl Call<'_> {
     }
 
     /// A guest can only start itself again, and gets its first arguments.
-    pub(super) fn execute(&mut self, path: u64) -> Reply {
+    pub(super) fn execute(&mut self, path: u64, environment: u64) -> Reply {
         if self.memory.text(path) != PROGRAM_PATH {
             return fail(libc::ENOENT);
+        }
+        let addresses =
+            (environment..).step_by(size_of::<u64>()).map(|at| self.memory.read::<u64>(at));
+        for line in addresses.take_while(|address| *address != 0).map(|it| self.memory.text(it)) {
+            let (name, value) = line.split_once('=').unwrap_or((&line, ""));
+            let command = &mut self.kernel.processes[self.process.0].command;
+            command.environment.insert(name.to_owned(), value.to_owned());
         }
         self.kernel.load(self.process).expect("it has been loaded before");
         Err(Stop::Ended)

@@ -1,0 +1,151 @@
+//! What was taken away returns, returns in an earlier state, or is replaced as docs/operate/replace.md describes.
+
+use std::rc::Rc;
+
+use serde_json::Value;
+
+use super::{Operator, Removal};
+use crate::Checked;
+use crate::http::Request;
+use crate::service::NOTICE_TIME;
+use crate::site::{Drive, Outage, Server, StopKind};
+
+impl Operator<'_> {
+    /// Decides the fate of an unplugged drive.
+    pub(super) async fn settle_drive(&self, drive: Rc<Drive>) -> Checked {
+        let site = self.site;
+        let server = site.owner(&drive);
+        let snapshot = drive.snapshot.borrow().clone();
+        let mut scrubs = false;
+        let fate = match (self.dice.index(8), snapshot) {
+            (0 | 1, _) => return self.replace_drive(&drive).await,
+            (2, _) if server.drives().len() > 1 && site.drives().len() > self.drives_min() => {
+                let id = self.look_up(&drive, "id").await?;
+                self.remove(Removal::Drive(&id), true).await?;
+                server.discard_drive(site, &drive);
+                return Ok(());
+            }
+            (3 | 4, Some(snapshot)) => {
+                site.world.restore_disk(drive.disk(), snapshot);
+                "a drive returns in an earlier state"
+            }
+            (5, _) if self.rotten_drive().is_none() => {
+                self.rot(&drive);
+                scrubs = self.dice.happens(0.5);
+                "a drive returns with flipped bits"
+            }
+            _ => "a drive returns",
+        };
+        site.timeline.step(format_args!("{fate}: {drive}"));
+        site.timeline.count(fate);
+        drive.plug_in(site);
+        if scrubs {
+            // The server needs a moment to find the drive.
+            site.sleep(NOTICE_TIME).await;
+            server.admin(site, Request::new("POST", "/workers/scrub/run")).await;
+        }
+        Ok(())
+    }
+
+    pub(super) fn rot(&self, drive: &Rc<Drive>) {
+        let site = self.site;
+        for _ in 0..self.dice.within(1..=4) {
+            // Most files are the metadata's, and most bytes are shards.
+            let spares_metadata = self.dice.happens(0.6);
+            let mut files = site.world.files(drive.disk());
+            files.retain(|it| {
+                it.allocated_bytes > 0 && !(spares_metadata && it.path.starts_with("/meta"))
+            });
+            let Some(file) = self.dice.pick(files) else {
+                break;
+            };
+            let offset = site.world.rot(drive.disk(), &file.path).unwrap_or_default();
+            site.timeline.step(format_args!("a bit flips at {offset} of {drive}{}", file.path));
+        }
+        self.rotten.replace(Some(drive.clone()));
+    }
+
+    /// Puts an empty disk in place of an unplugged one.
+    pub(super) async fn replace_drive(&self, drive: &Rc<Drive>) -> Checked {
+        let site = self.site;
+        let server = site.owner(drive);
+        site.timeline.step(format_args!("{drive} gets an empty disk"));
+        site.timeline.count("a drive is replaced");
+        drive.exchange(site);
+        drive.is_accepted_empty.set(true);
+        drive.plug_in(site);
+        let goal = format!("for the replacement of {drive}");
+        let has_identity = self.until(&goal, async || {
+            if site.world.read_file(server.machine, &format!("{drive}/drive.json")).is_some() {
+                drive.is_accepted_empty.set(false);
+                return Ok(true);
+            }
+            if server.refusal().is_some_and(|why| why.contains("no lost drive was there")) {
+                return Ok(false);
+            }
+            let entry = self.entry(&server, drive).await?.ok_or("it is not listed")?;
+            let id = entry["id"].as_str().unwrap_or_default();
+            Err(self.run(&server, &format!("drive replace {id}")).await.errors)
+        });
+        if has_identity.await? { Ok(()) } else { Box::pin(self.replace_machine(&server)).await }
+    }
+
+    pub(super) async fn replace_machine(&self, server: &Server) -> Checked {
+        let site = self.site;
+        let drives = server.drives();
+        site.timeline.step(format_args!("{server} is destroyed"));
+        site.timeline.count("a machine is replaced");
+        server.scrap(site);
+        let id = self.look_up(&drives[0], "node").await?;
+        self.join(drives.len()).await?;
+        self.remove(Removal::Machine(&id, None), true).await
+    }
+
+    /// Decides the fate of a machine that is off.
+    pub(super) async fn settle_machine(&self, server: Rc<Server>, outage: Outage) -> Checked {
+        let site = self.site;
+        match self.dice.index(4) {
+            0 if !server.is_gateway => return self.replace_machine(&server).await,
+            1 | 2 if self.has_snapshots(&server) => {
+                return self.roll_back_machine(&server, outage).await;
+            }
+            _ => {}
+        }
+        site.timeline.step(format_args!("a machine returns: {server}"));
+        site.timeline.count("a machine returns");
+        server.end_outage(site, outage);
+        Ok(())
+    }
+
+    /// A drive that has failed a write takes none until its server restarts.
+    pub(crate) async fn restart_suspect_drives(&self, health: &Value) {
+        let site = self.site;
+        let is_suspect = |drive: &Rc<Drive>| {
+            let nodes = health["nodes"].as_array().into_iter().flatten();
+            let mut entries = nodes.filter_map(|node| node["drives"].as_array()).flatten();
+            entries.any(|entry| entry["path"] == *drive.path && entry["state"] == "suspect")
+        };
+        for server in site.servers() {
+            if server.drives().iter().any(is_suspect) {
+                site.timeline.step(format_args!("{server} has a suspect drive, and restarts"));
+                let outage = server.stop(site, StopKind::Terminate);
+                server.stopped(site).await;
+                server.end_outage(site, outage);
+            }
+        }
+    }
+
+    /// The drive with flipped bits, unless it has left.
+    pub(crate) fn rotten_drive(&self) -> Option<Rc<Drive>> {
+        let rotten = self.rotten.borrow().clone()?;
+        self.site.drives().into_iter().find(|drive| Rc::ptr_eq(drive, &rotten))
+    }
+
+    /// Replaces the drive with flipped bits, if there is one.
+    pub(crate) async fn replace_rotten_drive(&self) -> Checked {
+        let Some(drive) = self.rotten_drive() else { return Ok(()) };
+        self.rotten.take();
+        drive.unplug(self.site);
+        self.replace_drive(&drive).await
+    }
+}

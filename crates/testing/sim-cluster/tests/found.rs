@@ -1,0 +1,43 @@
+//! The seeds that have found a fault, each named after the right behaviour.
+
+use crate::simulate;
+
+fn replay(seed: u64) {
+    let printed = simulate(&[format!("--seed={seed}")]);
+    assert!(printed.contains(&format!("seed {seed} passes")), "{printed}");
+}
+
+#[test]
+fn a_machine_starts_under_a_leader_that_joined_while_it_was_off() {
+    replay(104);
+}
+
+#[test]
+fn a_drive_that_hangs_is_away() {
+    replay(134);
+}
+
+#[test]
+fn status_answers_while_a_drive_hangs() {
+    replay(136);
+}
+
+#[test]
+fn a_restart_keeps_added_drives() {
+    replay(1011);
+}
+
+#[test]
+fn the_number_of_replicas_follows_removed_drives() {
+    replay(9002);
+}
+
+#[test]
+fn a_start_without_replicas_and_peers_says_what_to_do() {
+    replay(11105);
+}
+
+#[test]
+fn a_start_finds_a_disk_that_is_mounted_late() {
+    replay(21001);
+}
