@@ -63,7 +63,7 @@ impl Operation for DedicateDrive {
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
         let id = self.id;
-        let node = drives::find(control, id)?.node;
+        let node = drives::find(control, id).await?.node;
         let before = control.engine.standard_geometry();
         if self.undo {
             release(control, id, node).await?;
@@ -83,7 +83,7 @@ impl Operation for DedicateDrive {
             }
             note
         });
-        Ok(ChangedDrive { id, wanted: Some(drives::find(control, id)?.state), note })
+        Ok(ChangedDrive { id, wanted: Some(drives::find(control, id).await?.state), note })
     }
 }
 

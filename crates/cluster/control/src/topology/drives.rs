@@ -280,7 +280,8 @@ impl Operation for SetDriveTier {
     type Error = DrivesError;
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
-        let (id, tier) = (find(control, self.id)?.id, allowed_tier(control, self.tier).await?);
+        let (id, tier) =
+            (find(control, self.id).await?.id, allowed_tier(control, self.tier).await?);
         layout::publish(control, |stored| stored.with_change(id, |drive| drive.tier = tier))
             .await?;
         Ok(TieredDrive { id, tier, note: small_tiers_warning(control) })
@@ -324,7 +325,7 @@ impl Operation for RemoveDrive {
     type Error = DrivesError;
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
-        let id = find(control, self.id)?.id;
+        let id = find(control, self.id).await?.id;
         let is_final = tenancy::formats::is_format_3(&*control.kv).await.map_err(Failure::from)?;
         if self.forced {
             layout::check_forced_removal(control, &[id]).await?;
@@ -344,7 +345,7 @@ impl Operation for ReplaceDrive {
     type Error = DrivesError;
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
-        let Drive { id, node, state, path_hint, .. } = find(control, self.id)?;
+        let Drive { id, node, state, path_hint, .. } = find(control, self.id).await?;
         if !control.drives.refill(id) {
             return Err(DrivesError::OnOtherNode(id, node));
         }
@@ -388,8 +389,12 @@ pub(crate) fn listed(control: &Control, report: &Report) -> Vec<DriveInfo> {
     drives.into_iter().map(info).collect()
 }
 
-pub(crate) fn find(control: &Control, id: DriveId) -> Result<Drive, DrivesError> {
-    control.engine.layout().drive(id).cloned().ok_or(DrivesError::Unknown(id))
+/// This machine's copy of the layout can be a second old, so only the stored one proves that a drive does not exist.
+pub(crate) async fn find(control: &Control, id: DriveId) -> Result<Drive, DrivesError> {
+    if let Some(drive) = control.engine.layout().drive(id) {
+        return Ok(drive.clone());
+    }
+    layout::stored(control).await?.drive(id).cloned().ok_or(DrivesError::Unknown(id))
 }
 
 /// Refuses a tier that older releases would ignore while the cluster may still run them.
@@ -422,10 +427,10 @@ async fn assign_role(
     id: DriveId,
     role: DriveRole,
 ) -> Result<ChangedDrive, DrivesError> {
-    let node = find(control, id)?.node;
+    let node = find(control, id).await?.node;
     let wanted = layout::role_on_node(role, has_role(control, node, Role::Data).await?);
     layout::publish(control, |stored| layout::with_role(stored, id, wanted)).await?;
-    Ok(ChangedDrive { id, wanted: Some(find(control, id)?.state), note: None })
+    Ok(ChangedDrive { id, wanted: Some(find(control, id).await?.state), note: None })
 }
 
 /// Whether `node` has `role`. A server without peers has all roles.

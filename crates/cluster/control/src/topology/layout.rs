@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use host::records::{RecordError, change_layout};
+use host::records::{RecordError, change_layout, read_layout};
 use kv::{KvStatus, MemberState};
 use net::DriveState;
 use objects::{DriveRemoval, Failure, Leaving, RemovalError};
@@ -112,6 +112,11 @@ pub(crate) fn with_role(
 ) -> Result<Layout, LayoutError> {
     let holds_data = !layout.dedicated.contains(&id);
     layout.with_change(id, |drive| drive.state = role_on_node(role, holds_data))
+}
+
+/// The layout in the records, with the changes that other machines have just made.
+pub(crate) async fn stored(control: &Control) -> Result<Layout, LayoutChangeError> {
+    Ok(read_layout(&*control.kv).await?.map_or_else(Layout::empty, |(layout, _)| layout))
 }
 
 /// Stores the changed layout and applies it to this process. Other nodes follow the record. Drives leave only through

@@ -122,7 +122,9 @@ impl Operation for CountNodeLoss {
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
         membership::nodes::get(&control.membership()?.records, self.id).await?;
-        Ok(count(control, &drives_of(control, self.id)).await.map_err(LayoutChangeError::from)?)
+        Ok(count(control, &drives_of(control, self.id).await?)
+            .await
+            .map_err(LayoutChangeError::from)?)
     }
 }
 
@@ -132,7 +134,7 @@ impl Operation for CountDriveLoss {
     type Error = DrivesError;
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
-        let id = drives::find(control, self.id)?.id;
+        let id = drives::find(control, self.id).await?.id;
         Ok(count(control, &[id]).await.map_err(LayoutChangeError::from)?)
     }
 }

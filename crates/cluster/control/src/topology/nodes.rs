@@ -215,7 +215,7 @@ impl Operation for DisableNode {
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
         let node = nodes::disable(&control.membership()?.records, self.id).await?;
         let changed = assign_role(control, node, DriveRole::Disabled).await?;
-        let note = layout::shutdown_warning(control, &drives_of(control, self.id)).await;
+        let note = layout::shutdown_warning(control, &drives_of(control, self.id).await?).await;
         Ok(ChangedNode { note, ..changed })
     }
 }
@@ -241,7 +241,7 @@ impl Operation for RemoveNode {
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
         let (Self { id, forced }, records) = (self, &control.membership()?.records);
         let removed = if forced {
-            layout::check_forced_removal(control, &drives_of(control, id)).await?;
+            layout::check_forced_removal(control, &drives_of(control, id).await?).await?;
             // The drives count as lost together with the node.
             let removed = nodes::remove(records, id, true).await?;
             layout::remove_forced(control, Leaving::Node(id)).await?;
@@ -294,9 +294,12 @@ fn of_lone_server(control: &Control) -> Vec<ListedNode> {
     ids.into_iter().map(|id| ListedNode { node: node(id), is_up: true }).collect()
 }
 
-pub(crate) fn drives_of(control: &Control, node: NodeId) -> Vec<DriveId> {
-    let drives = control.engine.layout().drives.into_iter();
-    drives.filter(|drive| drive.node == node).map(|drive| drive.id).collect()
+pub(crate) async fn drives_of(
+    control: &Control,
+    node: NodeId,
+) -> Result<Vec<DriveId>, LayoutChangeError> {
+    let drives = layout::stored(control).await?.drives.into_iter();
+    Ok(drives.filter(|drive| drive.node == node).map(|drive| drive.id).collect())
 }
 
 async fn assign_role(
