@@ -14,6 +14,7 @@ use runtime::Clock;
 use runtime::disk::Disk;
 use types::{DriveId, NodeId};
 
+use crate::detached::on_thread;
 use crate::places::META_INSIDE;
 
 use super::choice::recommended;
@@ -132,11 +133,22 @@ impl Keeper {
             while clock.monotonic() < until && keeper.is_running(drive).await {
                 clock.sleep(LOOK).await;
             }
+            // An old image of the drive can be from before it had a replica. A drive in service is no empty mount point.
+            if keeper.lacks_replica(&path).await {
+                keeper.replace(drive);
+            }
             let mut places = keeper.places.lock().unwrap_or_else(PoisonError::into_inner);
             places.insert(drive, Some((node, path)));
             drop(places);
             keeper.tell();
         });
+    }
+
+    async fn lacks_replica(&self, drive: &Path) -> bool {
+        let disk = self.disk.clone();
+        let dir = replica_dir(drive);
+        let exists = on_thread("replica-look", move || disk.exists(&dir));
+        matches!(runtime::timeout(&*self.clock, PATIENCE, exists).await, Some(Ok(Ok(false))))
     }
 
     async fn is_running(&self, drive: DriveId) -> bool {
