@@ -1,13 +1,20 @@
 //! Registers a server in the user's runtime directory, where commands find it.
 
+use std::convert::Infallible;
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
 
 use commands::places::absolute;
 use commands::running::{admin_variable, registry};
+use control::Control;
 use control::transport::registry::{RegistryEntry, RunningServer};
 use host::home::HomePaths;
 
 use crate::listeners::Listeners;
+
+/// How often the entry is compared with the drives.
+const LOOK: Duration = Duration::from_secs(1);
 
 /// Registers this process, if it has an admin listener.
 pub(crate) fn register(paths: &HomePaths, listeners: &Listeners) -> Option<RegistryEntry> {
@@ -23,4 +30,22 @@ pub(crate) fn register(paths: &HomePaths, listeners: &Listeners) -> Option<Regis
     entry
         .inspect_err(|error| tracing::info!(%error, "commands need --data to find this server"))
         .ok()
+}
+
+/// Enters the drives that are added later, so that a command which names one finds the server while its disk hangs.
+pub(crate) async fn follow_drives(
+    entry: Option<&mut RegistryEntry>,
+    control: Arc<Control>,
+) -> Infallible {
+    let Some(entry) = entry else { return std::future::pending().await };
+    let files = control.drives.files();
+    loop {
+        let in_drives = files.directories().into_iter().filter(|dir| *dir != files.paths().home);
+        for drive in in_drives.filter_map(|dir| absolute(dir.parent()?).ok()) {
+            if let Err(error) = entry.add_drive(drive) {
+                tracing::debug!(%error, "a drive is not registered yet");
+            }
+        }
+        control.runtime.clock.sleep(LOOK).await;
+    }
 }

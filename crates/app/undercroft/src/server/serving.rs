@@ -216,13 +216,17 @@ async fn serve_clients(
         console: None,
         version: VERSION,
     };
-    let _registered = serve_commands(config, control.clone(), &listeners, stopped.clone()).await;
+    let mut registered = serve_commands(config, control.clone(), &listeners, stopped.clone()).await;
+    let following = running::follow_drives(registered.as_mut(), control.clone());
     let faces = ServedFaces { s3: s3_config, tables: of_tables, admin: face, control };
     let (clients, admin) = listeners.serve(config, faces, &stopped);
     let signals = Signals::listen().context(NO_SIGNALS)?;
     start.guard.inspect(|guard| guard.abort());
     announce(config, start.service, banner);
-    let served = until_asked(signals, engine.fenced(), clients, admin, stop, start).await;
+    let served = tokio::select! {
+        served = until_asked(signals, engine.fenced(), clients, admin, stop, start) => served,
+        never = following => match never {},
+    };
     workers.stop();
     tokio::join!(usage.finish(), patterns.finish());
     served

@@ -31,7 +31,7 @@ pub struct RunningServer {
     pub is_tls: bool,
     /// `UNDERCROFT_ADMIN_LISTEN` in its environment, which a flag may have overridden.
     pub admin_variable: Option<String>,
-    /// The drives that it started with; absolute.
+    /// The drives that it started with or was given since; absolute.
     #[serde(default)]
     pub drives: Vec<PathBuf>,
     /// A directory in the registry with another control socket, which depends on no drive.
@@ -48,7 +48,9 @@ pub struct ServerRegistry {
 /// Keeps an entry alive. Dropping it removes the entry.
 pub struct RegistryEntry {
     path: PathBuf,
-    _locked: File,
+    server: RunningServer,
+    /// Every version of the file. A reader that found a former one unlocked would remove the entry as stale.
+    locked: Vec<File>,
 }
 
 impl ServerRegistry {
@@ -69,14 +71,9 @@ impl ServerRegistry {
         }
         // Listing removes stale entries.
         self.list();
-        let new = self.dir.join(std::process::id().to_string());
-        let mut private = File::options();
-        private.write(true).create(true).truncate(true).mode(0o600);
-        let (mut file, path) = (private.open(&new)?, new.with_extension(EXTENSION));
-        file.try_lock()?;
-        file.write_all(&serde_json::to_vec(server)?)?;
-        std::fs::rename(&new, &path)?;
-        let entry = RegistryEntry { path, _locked: file };
+        let path = self.dir.join(std::process::id().to_string()).with_extension(EXTENSION);
+        let locked = vec![write_locked(&path, server)?];
+        let entry = RegistryEntry { path, server: server.clone(), locked };
         DirBuilder::new().mode(0o700).recursive(true).create(entry.socket_dir())?;
         Ok(entry)
     }
@@ -106,6 +103,21 @@ impl RegistryEntry {
     pub fn socket_dir(&self) -> PathBuf {
         self.path.with_extension(SOCKET_EXTENSION)
     }
+
+    /// Adds a drive to the entry, unless it is there.
+    ///
+    /// # Errors
+    /// When the directory cannot be written. The entry is unchanged then.
+    pub fn add_drive(&mut self, drive: PathBuf) -> io::Result<()> {
+        if self.server.drives.contains(&drive) {
+            return Ok(());
+        }
+        let mut server = self.server.clone();
+        server.drives.push(drive);
+        self.locked.push(runtime::off_the_runtime(|| write_locked(&self.path, &server))?);
+        self.server = server;
+        Ok(())
+    }
 }
 
 impl Drop for RegistryEntry {
@@ -113,6 +125,16 @@ impl Drop for RegistryEntry {
         // On failure the next listing removes the file.
         let _ = runtime::off_the_runtime(|| remove(&self.path));
     }
+}
+
+fn write_locked(entry: &Path, server: &RunningServer) -> io::Result<File> {
+    let new = entry.with_extension("");
+    let mut file =
+        File::options().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
+    file.try_lock()?;
+    file.write_all(&serde_json::to_vec(server)?)?;
+    std::fs::rename(&new, entry)?;
+    Ok(file)
 }
 
 fn remove(entry: &Path) -> io::Result<()> {
@@ -144,7 +166,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let registry = ServerRegistry::new(dir.path());
         let admin = ([127, 0, 0, 1], 1).into();
-        let server = RunningServer {
+        let mut server = RunningServer {
             meta: "/m".into(),
             admin,
             is_tls: false,
@@ -152,7 +174,11 @@ mod tests {
             drives: vec!["/a".into()],
             socket_dir: registry.dir.join(format!("{}.d", std::process::id())),
         };
-        let entry = registry.register(&server).expect("registered");
+        let mut entry = registry.register(&server).expect("registered");
+        for drive in ["/a", "/b"] {
+            entry.add_drive(drive.into()).expect("added");
+        }
+        server.drives.push("/b".into());
         let stale = registry.dir.join("0.json");
         std::fs::copy(&entry.path, &stale).expect("copied");
         assert_eq!((registry.list(), stale.exists()), (vec![server.clone()], false));
