@@ -39,7 +39,18 @@ fn a_start_that_waits_for_the_metadata_finds_a_disk_that_is_mounted_late() {
 fn a_machine_that_starts_again_by_itself_keeps_the_drive_that_was_added() {
     let mut fleet = impatient_fleet();
     let added = fleet.machines[2].home.path().join("added").display().to_string();
-    fleet.machines[2].ask(&["drive", "add", &added]);
+    // Another machine knows the drive at once, even before it has followed the layout.
+    let steer = |order: &str| {
+        let path = format!("/workers/cluster-watch/{order}");
+        assert_eq!(
+            conformance::post(fleet.servers[0].admin(), &path).expect("an answer").status,
+            200
+        );
+    };
+    steer("pause");
+    let drive = fleet.machines[2].ask(&["drive", "add", &added]);
+    fleet.machines[0].ask(&["drive", "enable", drive["id"].as_str().expect("an id")]);
+    steer("resume");
     fleet.servers[2].freeze();
     await_condition("the others give it up", || {
         fleet.servers.iter().any(|server| server.log().contains("what it had begun ends"))
@@ -80,4 +91,19 @@ fn a_gateway_proves_that_the_only_replica_is_an_old_copy() {
     }
     exchange(&copy, &newest);
     machine.start().stop();
+}
+
+#[test]
+fn a_drive_that_returns_without_its_replica_gets_a_new_one() {
+    let fleet = impatient_fleet();
+    let [drive, away] = ["drive", "away"].map(|name| fleet.machines[2].home.path().join(name));
+    let replica = drive.join("meta/replica");
+    await_health(&fleet.servers[0], |health| health["status"] == "healthy");
+    await_condition("the drive has a replica", || replica.exists());
+    std::fs::rename(&drive, &away).expect("a folder can be moved");
+    await_condition("the drive is lost", || fleet.servers[2].log().contains("drive lost"));
+    std::fs::remove_dir_all(away.join("meta/replica")).expect("a folder can be removed");
+    std::fs::rename(&away, &drive).expect("a folder can be moved");
+    await_condition("the drive has a new replica", || replica.exists());
+    await_health(&fleet.servers[0], |health| health["status"] == "healthy");
 }

@@ -41,3 +41,13 @@ fn a_start_without_replicas_and_peers_says_what_to_do() {
 fn a_start_finds_a_disk_that_is_mounted_late() {
     replay(21001);
 }
+
+#[test]
+fn a_drive_that_was_just_added_exists_on_every_machine() {
+    replay(15110);
+}
+
+#[test]
+fn a_drive_that_returns_from_before_its_replica_gets_a_new_one() {
+    replay(11121);
+}
