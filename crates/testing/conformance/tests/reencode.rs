@@ -14,7 +14,7 @@ fn dataset(server: &Server, scratch: &Scratch, args: &[&str]) {
     Client::script("faults/dataset.py", server, scratch).args(args).succeed();
 }
 
-/// Waits until so many nodes' drives are in service.
+/// Waits until so many nodes' drives are in service. One that has returned needs a sweep first, which takes at least 15 s.
 fn await_up(server: &Server, wanted: usize) {
     let begin = Instant::now();
     loop {
@@ -24,7 +24,7 @@ fn await_up(server: &Server, wanted: usize) {
         if drives.filter(|drive| drive["state"] == "up").count() == wanted {
             return;
         }
-        assert!(begin.elapsed() < Duration::from_secs(20), "{health:#}\n{}", server.log());
+        assert!(begin.elapsed() < LIMIT, "{health:#}\n{}", server.log());
         back_off(begin);
     }
 }
