@@ -200,6 +200,10 @@ async fn figures_are_told_while_the_file_system_hangs() {
         assert!(store.create(shard(1, 1, 3000)).is_ok() && !store.is_lost());
     }
     gate.set_shut(false);
+    // The drive is away until the thread of the former look has woken.
+    while store.status().state == DriveState::Away {
+        tokio::task::yield_now().await;
+    }
     assert_eq!(store.look_now().await.state, DriveState::Up);
     put(&store, &shard(1, 2, 3000)).await.expect("the disk is back");
 }
