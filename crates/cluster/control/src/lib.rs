@@ -15,6 +15,7 @@ pub mod deleted_tenants;
 pub mod encryption;
 mod handles;
 pub mod health;
+mod hold_clock;
 pub mod identities;
 pub mod jobs;
 pub mod keyring_copy;

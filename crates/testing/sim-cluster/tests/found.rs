@@ -51,3 +51,8 @@ fn a_drive_that_was_just_added_exists_on_every_machine() {
 fn a_drive_that_returns_from_before_its_replica_gets_a_new_one() {
     replay(11121);
 }
+
+#[test]
+fn a_backup_from_a_machine_with_a_slow_clock_keeps_its_data() {
+    replay(15112);
+}

@@ -20,6 +20,7 @@ use super::remote::RemoteFolder;
 use super::state::{BackupDestination, DriveBackups, KnownBackup, RoundFailure, ScheduleState};
 use super::writer::BackupWriter;
 use crate::handles::Control;
+use crate::hold_clock::HoldClock;
 
 pub(super) const WORKER: &str = "backup";
 /// The longest time between two rounds, and the pause after a failure.
@@ -97,6 +98,7 @@ impl BackupWorker {
         let writer = BackupWriter {
             kv: control.kv.clone(),
             batch_ids: control.writer.clone(),
+            hold_clock: Arc::new(HoldClock::of(control)),
             runtime: control.runtime.clone(),
             disk: control.store.disk.clone(),
             keychain: control.keyring.keychain.clone(),

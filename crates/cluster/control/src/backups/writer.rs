@@ -20,6 +20,7 @@ use types::{SessionId, UnixMillis};
 
 use super::encrypted::{BackupDecryptor, BackupEncryptor, EncryptedHeader};
 use super::name::{BackupForm, BackupName};
+use crate::hold_clock::HoldClock;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// A hold ends so long after its last renewal, so that a lost machine or a removed file does not keep data for good.
@@ -34,6 +35,7 @@ pub(super) struct BackupWriter {
     pub(super) kv: Arc<dyn Kv>,
     pub(super) batch_ids: BatchIds,
     pub(super) runtime: Runtime,
+    pub(super) hold_clock: Arc<HoldClock>,
     pub(super) disk: Arc<dyn Disk>,
     pub(super) keychain: Keychain,
     pub(super) cluster: String,
@@ -127,7 +129,7 @@ impl BackupWriter {
             revision: self.kv.revision().await?,
             reason: hold_reason(location),
             created_at_ms: self.runtime.clock.now(),
-            until_ms: self.after(HOLD_TERM),
+            until_ms: self.hold_clock.after(HOLD_TERM).await,
             session,
         };
         let mut batch = Batch::default();
@@ -142,10 +144,9 @@ impl BackupWriter {
 
     /// Extends a hold once a day. It never shortens one.
     pub(super) async fn renew_hold(&self, name: &BackupName) -> Result<(), KvError> {
-        let renewed = |hold: Hold| {
-            let is_due = hold.until_ms < self.after(HOLD_TERM - DAY);
-            is_due.then(|| Hold { until_ms: self.after(HOLD_TERM), ..hold })
-        };
+        let due_below = self.hold_clock.after(HOLD_TERM - DAY).await;
+        let until_ms = self.hold_clock.after(HOLD_TERM).await;
+        let renewed = |hold: Hold| (hold.until_ms < due_below).then_some(Hold { until_ms, ..hold });
         self.change_hold(name, renewed).await
     }
 

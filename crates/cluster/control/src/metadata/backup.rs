@@ -1,12 +1,12 @@
 //! Backups of the metadata. A hold keeps the shards that a backup names from garbage collection.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use host::cluster::AtRest;
 use host::records::commit_alone;
 use kv::transfer::{Summary, backup_file};
 use kv::{Batch, Kv, KvError};
-use runtime::Runtime;
 use serde::{Deserialize, Serialize};
 use types::{Revision, UnixMillis};
 
@@ -14,6 +14,7 @@ use super::error::{MetadataError, Outcome as _};
 use super::{holds, record_progress, with_stopped};
 use crate::backups::last::{self, Promise};
 use crate::handles::Control;
+use crate::hold_clock::HoldClock;
 use crate::operation::{Operation, Progress};
 use crate::place::StorePlace;
 use crate::transport::client;
@@ -86,7 +87,8 @@ impl Operation for Backup {
             tracing::warn!(%error, "holds that have ended stay listed");
         }
         let now = runtime.clock.now();
-        let hold = match self.first_expiry(runtime) {
+        let hold_clock = HoldClock::of(control);
+        let hold = match self.first_expiry(&hold_clock).await {
             Some(until) => Some(engine.put_hold(&self.reason(), until).await.or_outcome(NO_HOLD)?),
             None => None,
         };
@@ -105,7 +107,8 @@ impl Operation for Backup {
             // On failure the hold expires by itself.
             (Some(hold), Err(_)) => drop(engine.remove_hold(hold).await),
             (Some(hold), Ok(_)) => {
-                let exists = engine.end_hold_at(hold, expiry(runtime, self.retain_s)).await;
+                let until = hold_clock.after(Duration::from_secs(self.retain_s)).await;
+                let exists = engine.end_hold_at(hold, until).await;
                 if !exists.or_outcome(HOLD_ENDS_LATE)? {
                     return Err(MetadataError::HoldRemoved);
                 }
@@ -134,7 +137,8 @@ impl Backup {
         let (kv, runtime) = (store.kv(), &place.runtime);
         let cluster = &store.record.as_ref().ok_or(MetadataError::NoClusterRecord)?.id;
         let now = runtime.clock.now();
-        let hold = match self.first_expiry(runtime) {
+        let hold_clock = HoldClock::without_peers(runtime.clock.clone());
+        let hold = match self.first_expiry(&hold_clock).await {
             Some(until) => {
                 Some(holds::put(&kv, self.reason(), until, runtime).await.or_outcome(NO_HOLD)?)
             }
@@ -148,7 +152,7 @@ impl Backup {
             // On failure the hold expires by itself.
             (Some(hold), Err(_)) => drop(holds::remove(&kv, &holds::hex(hold), runtime).await),
             (Some(hold), Ok(_)) => {
-                let until = expiry(runtime, self.retain_s);
+                let until = hold_clock.after(Duration::from_secs(self.retain_s)).await;
                 holds::end_at(&kv, hold, until, runtime).await.or_outcome(HOLD_ENDS_LATE)?;
             }
         }
@@ -172,8 +176,11 @@ impl Backup {
     }
 
     /// The hold's expiry while the backup is written; `None` if the backup has no hold.
-    fn first_expiry(&self, runtime: &Runtime) -> Option<UnixMillis> {
-        (self.retain_s > 0).then(|| expiry(runtime, self.retain_s.saturating_add(WRITING_MAX_S)))
+    async fn first_expiry(&self, clock: &HoldClock) -> Option<UnixMillis> {
+        if self.retain_s == 0 {
+            return None;
+        }
+        Some(clock.after(Duration::from_secs(self.retain_s.saturating_add(WRITING_MAX_S))).await)
     }
 
     fn summary(&self, written: Summary, hold: Option<u64>) -> BackupSummary {
@@ -193,8 +200,4 @@ impl Backup {
 /// The backup is good without its record, which a full store refuses.
 fn warn_unrecorded(error: MetadataError) {
     tracing::warn!(%error, "the backup was made, but `status` will not show its age");
-}
-
-fn expiry(runtime: &Runtime, seconds: u64) -> UnixMillis {
-    UnixMillis(runtime.clock.now().0.saturating_add(seconds.saturating_mul(1000)))
 }

@@ -11,7 +11,7 @@ use super::{Opener, survey};
 use crate::metadata::Survey;
 use crate::node::Node;
 
-/// How soon the metadata is asked again whether it answers.
+/// The pause between two probes of the metadata.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 
 const STRANDED: &str = "the metadata does not answer yet: this machine has no replica and knows no other machine. Mount \

@@ -56,8 +56,9 @@ pub use joining::{Invitations, OldDrives, become_node};
 pub(crate) use joining::{exchange, reply_to};
 pub use session_reaper::DeadSessionReaper;
 pub use shares::ShareKeeper;
-pub(crate) use status::times_of_others;
-pub use status::{NodeStatus, Others, PeerDamage, PeerTrace, StatusServer, damage_of_others};
+pub use status::{
+    NodeStatus, Others, PeerDamage, PeerTrace, StatusServer, damage_of_others, times_of_others,
+};
 pub use sync::{ClusterSync, Sweeps, SyncWorker};
 pub use upkeep_lease::{UpkeepLease, shared};
 pub use worker_status::{WorkerActivity, WorkerProgress, WorkerStatus};

@@ -346,7 +346,7 @@ impl Node {
 
 /// The time that the clocks of the other permanent nodes show that answer. Ephemeral gateways have no vote: many of
 /// them may share the clock of one host.
-pub(crate) async fn times_of_others(node: &Node) -> Vec<UnixMillis> {
+pub async fn times_of_others(node: &Node) -> Vec<UnixMillis> {
     let mut answers = node.peer_statuses(PATIENCE).await;
     let permanent = node.facts().as_ref().map(|facts| facts.peers.clone()).unwrap_or_default();
     answers.retain(|id, _| permanent.contains_key(id));

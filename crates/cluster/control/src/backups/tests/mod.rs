@@ -24,6 +24,7 @@ use types::{BatchId, SessionId, UnixMillis};
 use super::drives::DriveView;
 use super::writer::BackupWriter;
 use super::*;
+use crate::hold_clock::HoldClock;
 
 const HOUR: Duration = Duration::from_secs(3600);
 const YEAR_MS: i64 = 365 * 24 * 3600 * 1000;
@@ -55,6 +56,7 @@ impl TestStore {
         let writer = BackupWriter {
             kv: kv.clone(),
             batch_ids,
+            hold_clock: Arc::new(HoldClock::without_peers(clock.clone())),
             runtime,
             disk: disk.clone(),
             keychain,
