@@ -34,3 +34,9 @@ fn the_private_ca_outlasts_its_end() {
     soak::needs!(Python);
     play(&["private_ca", "grpc"]);
 }
+
+#[test]
+fn a_slow_clock_does_not_shorten_the_hold_of_a_backup() {
+    soak::needs!(Python);
+    play(&["slow_backup", "grpc"]);
+}

@@ -173,6 +173,16 @@ def banned_stays_out(site: Site) -> None:
     assert "banned" in c.log.read_text().splitlines()[-1], c.log.read_text()[-1500:]
 
 
+def slow_backup(site: Site) -> None:
+    """A hold lasts its week by the clocks of the majority, although the machine that made it is a month behind."""
+    a, b, c = site.form(3)
+    site.start(-30, c)
+    site.check(c, a, b)
+    made = c.ask("meta", "backup", str(site.home / "backup"))
+    days_left = [it["left_s"] / DAY_S for it in a.ask("meta", "holds")["holds"] if it["id"] == made["hold"]]
+    assert [round(days) for days in days_left] == [7], days_left
+
+
 def private_ca(site: Site) -> None:
     """The CA of `--tls-self-signed` lasts thirty years."""
     machine = Machine(site.home / "alone", 1, {"meta"}, "")
@@ -196,7 +206,7 @@ def private_ca(site: Site) -> None:
 
 def main() -> None:
     story, transport, *database = sys.argv[1:]
-    stories = {it.__name__: it for it in (all_at_once, one_returns, banned_stays_out, private_ca)}
+    stories = {it.__name__: it for it in (all_at_once, one_returns, banned_stays_out, slow_backup, private_ca)}
     with tempfile.TemporaryDirectory() as home:
         site = Site(Path(home), transport, next(iter(database), None))
         try:
