@@ -83,6 +83,8 @@ struct Running {
 }
 
 const PAUSE_AFTER_ERROR: Duration = Duration::from_secs(5);
+/// See [`end_of_rest`].
+const POLLING_BEATS: [Duration; 2] = [Duration::from_secs(1), Duration::from_millis(500)];
 
 impl Workers {
     /// None yet.
@@ -320,11 +322,15 @@ impl Inner {
     }
 }
 
-/// Workers that poll wake together, on the full second, so that their reads of the metadata share one call to its leader. That
-/// may shorten a rest, so only whole seconds count: a rest that was computed, as by a throttle, stays as it is.
+/// Workers that poll wake together, on the full or half second, so that their reads of the metadata share one call to its
+/// leader. That may shorten a rest, so only such round times count: a rest that was computed, as by a throttle, stays as it is.
 fn end_of_rest(now: Duration, rest: Duration) -> Duration {
-    let is_polling = !rest.is_zero() && rest.subsec_nanos() == 0;
-    if is_polling { Duration::from_secs(now.as_secs()) + rest } else { now + rest }
+    let divides =
+        |beat: &Duration| !rest.is_zero() && rest.as_nanos().is_multiple_of(beat.as_nanos());
+    match POLLING_BEATS.into_iter().find(divides) {
+        Some(beat) => now + rest - Duration::from_nanos((now.as_nanos() % beat.as_nanos()) as u64),
+        None => now + rest,
+    }
 }
 
 /// One step. A panic in it is a failure like any other, and the worker is not lost.

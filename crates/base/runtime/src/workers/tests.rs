@@ -226,6 +226,8 @@ fn workers_that_poll_wake_together_and_never_late() {
     let ms = Duration::from_millis;
     assert_eq!(end_of_rest(ms(5_010), ms(1_000)), ms(6_000));
     assert_eq!(end_of_rest(ms(4_300), ms(2_000)), ms(6_000));
+    assert_eq!(end_of_rest(ms(4_700), ms(1_000)), ms(5_000));
+    assert_eq!(end_of_rest(ms(4_700), ms(500)), ms(5_000));
     assert_eq!(end_of_rest(ms(4_300), ms(1_234)), ms(5_534));
     assert_eq!(end_of_rest(ms(4_300), ms(0)), ms(4_300));
 }
