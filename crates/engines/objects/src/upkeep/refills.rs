@@ -102,13 +102,20 @@ impl Refills {
         Verdict { candidates, lacking: HashSet::new() }
     }
 
-    /// A sweep has ended that took so long.
+    /// A sweep has ended that took so long. The next one begins when it can verify a further drive, or else after a pause.
     pub(crate) fn end(&self, now: Duration, took: Duration) {
         let mut state = self.0.lock();
-        let settled = state.waiting.values().map(|waiting| waiting.settled_at).min();
-        let again = now + state.pause.clamp(AGAIN_MIN, AGAIN_MAX).max(took);
-        state.next = again.max(settled.unwrap_or_default());
-        state.pause = Backoff::new(AGAIN_MIN, AGAIN_MAX).pause_after(state.pause);
+        let began = now.saturating_sub(took);
+        let settled = || state.waiting.values().map(|waiting| waiting.settled_at);
+        let next_settled = settled().filter(|at| *at > began).min();
+        // A sweep that came too early for all drives says nothing against them, so it does not lengthen the pause.
+        let has_counted = settled().any(|at| at <= began);
+        let again = has_counted.then(|| now + state.pause.clamp(AGAIN_MIN, AGAIN_MAX));
+        let next = again.into_iter().chain(next_settled).min().unwrap_or(now);
+        state.next = next.max(now + took);
+        if has_counted {
+            state.pause = Backoff::new(AGAIN_MIN, AGAIN_MAX).pause_after(state.pause);
+        }
     }
 }
 
@@ -166,6 +173,28 @@ mod tests {
         assert!(done(refills.begin(second(22))).is_empty());
         assert!(!refills.observe(&status(None, DriveState::Up), second(40)));
         assert!(!refills.wants_sweep(second(99), false));
+    }
+
+    #[test]
+    fn other_sweeps_do_not_delay_the_first_that_counts() {
+        let refills = Refills::default();
+        let second = Duration::from_secs;
+        let mut statuses = status(Some(7), DriveState::Up).to_vec();
+        refills.observe(&statuses, second(0));
+        for now in 1..10 {
+            refills.end(second(now), Duration::ZERO);
+        }
+        assert!(!refills.wants_sweep(second(14), false) && refills.wants_sweep(second(15), false));
+
+        // Neither do those that keep finding another drive incomplete.
+        statuses.push((DriveId::new(2), statuses[0].1));
+        refills.observe(&statuses, second(100));
+        for now in 101..110 {
+            refills.end(second(now), Duration::ZERO);
+        }
+        assert!(
+            !refills.wants_sweep(second(114), false) && refills.wants_sweep(second(115), false)
+        );
     }
 
     #[test]
