@@ -87,13 +87,6 @@ impl LayoutView {
         self.stored.as_ref().is_none_or(|stored| stored.active.contains(&drive))
     }
 
-    /// Whether any drive was removed or is `Out`.
-    pub(crate) fn has_lost_drives(&self) -> bool {
-        self.stored.as_ref().is_some_and(|StoredLayout { layout, .. }| {
-            !layout.removed.is_empty() || layout.drives.iter().any(|it| it.state == DriveRole::Out)
-        })
-    }
-
     /// A drive that is `Out`, as those of a banned machine, counts as lost like a removed one.
     pub(crate) fn has(&self, drive: DriveId) -> bool {
         let stays = |drive: &Drive| drive.state != DriveRole::Out;

@@ -25,7 +25,7 @@ use object_records::repair::{Fault, Missed, Reason};
 use object_records::upkeep::SweepPass;
 use object_records::{BlobLocation, CopyPlace, Home, Record as _};
 use runtime::{Gauge, Progress, Urgency, Worker};
-use types::{DriveId, Revision, Token};
+use types::{BlobId, CopyId, DriveId, Revision, Token};
 
 use super::add;
 use super::pace::Size;
@@ -46,7 +46,7 @@ const SAVE_EVERY: Duration = Duration::from_secs(10);
 const ROUND_EVERY_MIN: Duration = Duration::from_secs(600);
 /// A drive that takes longer to say what it has is left out.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// The same limit after a slow write, whose client waits.
+/// The same limit while a client waits.
 const RECHECK_PATIENCE: Duration = Duration::from_secs(2);
 /// Blobs in the first piece.
 const PIECE_FIRST: u64 = 8;
@@ -342,6 +342,22 @@ impl Engine {
         if let Err(failure) = self.file_repair(&findings).boxed().await {
             tracing::warn!(blob = %blob.id, %failure, "cannot file the repair of a slow write");
         }
+    }
+
+    /// The copies of `blobs` that their drives are sure to lack, each as its blob, shard and copy. A client waits for this.
+    pub(crate) async fn absent_copies(
+        &self,
+        home: Home,
+        blobs: impl Iterator<Item = BlobLocation>,
+    ) -> BTreeSet<(BlobId, u8, CopyId)> {
+        let blobs = blobs.map(|blob| (home.token(), blob)).collect();
+        let looked = self.losses(blobs, CopyEvidence::Names, RECHECK_PATIENCE).await;
+        let mut absent = BTreeSet::new();
+        for Loss { location, copies, .. } in looked.losses {
+            let missing = copies.into_iter().filter(|missed| missed.fault == Fault::Missing);
+            absent.extend(missing.map(|missed| (location.id, missed.index, missed.copy)));
+        }
+        absent
     }
 
     /// What is lost of these blobs.

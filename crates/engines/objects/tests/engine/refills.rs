@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use net::ShardTransport as _;
-use objects::Engine;
+use objects::{CompleteError, Engine};
 use runtime::disk::RealDisk;
 use runtime::{Runtime, SimClock};
 use shards::{Identity, Store, StoreOptions};
@@ -19,22 +19,22 @@ const DRIVE: DriveId = DriveId::new(3);
 const REFILL: RefillId = RefillId::new(7);
 
 /// Loses a drive, and makes it again empty in its place.
-async fn make_again(world: &World) {
-    let (dir, disk) = (world.drive_dir(DRIVE), Arc::new(RealDisk));
-    world.carrier.detach(DRIVE).expect("a drive").close().await;
+async fn make_again(world: &World, drive: DriveId) {
+    let (dir, disk) = (world.drive_dir(drive), Arc::new(RealDisk));
+    world.carrier.detach(drive).expect("a drive").close().await;
     std::fs::remove_dir_all(&dir).expect("removed");
-    let (cluster, node) = ("00".to_owned(), NodeId::new(3));
-    let identity = Identity { v: 1, cluster, drive: DRIVE, node, created_at_ms: 1 };
+    let (cluster, node) = ("00".to_owned(), NodeId::new(drive.get()));
+    let identity = Identity { v: 1, cluster, drive, node, created_at_ms: 1 };
     Store::format_for_refill(disk, &dir, &identity, REFILL).expect("made again");
-    open(world);
+    open(world, drive);
 }
 
-fn open(world: &World) {
+fn open(world: &World, drive: DriveId) {
     let options =
         StoreOptions { high_watermark: 1.0, min_free_bytes: 0, ..StoreOptions::default() };
-    let dir = world.drive_dir(DRIVE);
+    let dir = world.drive_dir(drive);
     let store = Store::open(Arc::new(RealDisk), Runtime::real(), &dir, options);
-    world.carrier.attach(DRIVE, store.expect("opened"));
+    world.carrier.attach(drive, store.expect("opened"));
 }
 
 async fn refill(world: &World) -> Option<RefillId> {
@@ -57,7 +57,7 @@ async fn sweep(engine: &Engine, crew: &mut Crew) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refill_ends_with_the_first_sweep_that_finds_nothing_missing() {
     let world = filled().await;
-    make_again(&world).await;
+    make_again(&world, DRIVE).await;
     world.engine.stop().await;
     let engine = world.second_engine().await;
     let mut crew = Crew::of(&engine);
@@ -66,12 +66,12 @@ async fn a_refill_ends_with_the_first_sweep_that_finds_nothing_missing() {
     crew.run("repair").await;
     // The mark survives a reopen.
     world.carrier.detach(DRIVE).expect("a drive").close().await;
-    open(&world);
+    open(&world, DRIVE);
     assert_eq!(refill(&world).await, Some(REFILL), "no sweep has looked since");
     sweep(&engine, &mut crew).await;
     assert_eq!(refill(&world).await, None);
     world.carrier.detach(DRIVE).expect("a drive").close().await;
-    open(&world);
+    open(&world, DRIVE);
     assert_eq!(refill(&world).await, None);
 }
 
@@ -79,7 +79,7 @@ async fn a_refill_ends_with_the_first_sweep_that_finds_nothing_missing() {
 async fn a_sweep_does_not_count_while_former_writes_may_still_commit() {
     let world = filled().await;
     let mut crew = Crew::of(&world.engine);
-    make_again(&world).await;
+    make_again(&world, DRIVE).await;
     for _ in 0..3 {
         crew.run("repair").await;
         sweep(&world.engine, &mut crew).await;
@@ -108,4 +108,21 @@ async fn a_slow_write_files_the_copy_that_vanished_before_its_commit() {
     engine.put_object(world.on("slow").await, request(&bytes(LARGE, 1))).await.expect("a put");
     Crew::of(&engine).run("repair-census").await;
     assert_eq!(engine.metrics_snapshot().smallest_margin, Some(Some(1)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_upload_that_lost_a_part_with_replaced_drives_replaces_no_object() {
+    let world = World::new().await;
+    world.put("a", b"old").await;
+    let first = world.begin("b").await;
+    let second = world.begin("a").await;
+    let etag = world.part("b", first, 1, &bytes(LARGE, 1)).await.etag;
+    world.part("a", second, 1, &bytes(LARGE, 1)).await;
+    make_again(&world, DriveId::new(1)).await;
+    make_again(&world, DriveId::new(2)).await;
+    world.complete("b", first, &[(1, &etag)]).await.expect("three shards remain");
+    make_again(&world, DriveId::new(3)).await;
+    let completed = world.complete("a", second, &[(1, &etag)]).await;
+    assert!(matches!(completed, Err(CompleteError::InvalidPart { number: 1 })), "{completed:?}");
+    assert_eq!(world.get("a").await.as_deref(), Some(&b"old"[..]));
 }

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use blobs::digest::{self, ChecksumAlgorithm, ChecksumKind, ChecksumValue};
 use bucket_rules::ChangeKind;
 use kv::{Guard, Reader, Step, Versioned};
-use object_records::blob::{self, Blob};
 use object_records::garbage::Candidate;
 use object_records::manifest::{self, Manifest};
 use object_records::object::{Body, Object, PartSet};
@@ -19,6 +18,7 @@ use object_records::{Etag, Place, Record as _, Undecodable, pulse};
 use types::{UploadId, limits};
 
 use super::UploadPlace;
+use super::lost_parts::PartsCheck;
 use crate::engine::Engine;
 use crate::error::{CompleteError, Failure, ReplicaError};
 use crate::metadata::commit::Committer;
@@ -58,7 +58,10 @@ impl Engine {
             proof::apply_to_current(read_check, &found.key)?;
             request.conditions.check(found.key.etag())?;
             let listed = Listed::read(reader.as_ref(), place, request).await?;
-            self.check_parts_remain(reader.as_ref(), place, &listed).await?;
+            let remaining = self.check_parts_remain(reader.as_ref(), place.home, &listed.parts);
+            if remaining.await? == PartsCheck::Outdated {
+                return Ok(None);
+            }
             let mut object = self.object_from(place, &upload, request, &listed)?;
             check_key(&object, request, object.checksum.is_some())?;
             object.lock = self
@@ -95,39 +98,6 @@ impl Engine {
         };
         let attempt = || Box::pin(kv::read_snapshot(&*self.inner.kv, attempt));
         kv::transact(&self.inner.runtime, attempt).await
-    }
-
-    /// Refuses a part that was lost with removed or banned drives, so that no unreadable object replaces a good one. A removal
-    /// after this check has the same result as one just after the commit, so the batch needs no guard.
-    async fn check_parts_remain(
-        &self,
-        reader: &dyn Reader,
-        place: &UploadPlace,
-        listed: &Listed,
-    ) -> Result<(), CompleteError> {
-        const PARTS_PER_READ: usize = 128;
-
-        let view = self.refresh_layout_view().await?;
-        // After a restore, shards may lie on other drives than the records say.
-        if !view.has_lost_drives() || self.is_adopting() {
-            return Ok(());
-        }
-        for parts in listed.parts.chunks(PARTS_PER_READ) {
-            let key_of = |(number, part): &(u16, Part)| {
-                Some((*number, blob::key(place.home, part.blob.as_ref()?.id)))
-            };
-            let (numbers, keys): (Vec<_>, Vec<_>) = parts.iter().filter_map(key_of).unzip();
-            for (number, found) in numbers.into_iter().zip(reader.multi_get(&keys).await?) {
-                let found = found.ok_or(CompleteError::InvalidPart { number })?;
-                let location = Blob::decode(&found.value).map_err(Failure::from)?.location;
-                let remaining = location.copies.iter().filter(|copy| view.has(copy.drive));
-                if remaining.count() < location.geometry.data() {
-                    tracing::warn!(blob = %location.id, number, "a part of an upload was lost with its drives");
-                    return Err(CompleteError::InvalidPart { number });
-                }
-            }
-        }
-        Ok(())
     }
 
     /// Replaces the upload's records by the manifest of the listed parts.

@@ -12,6 +12,7 @@ mod copy_part;
 mod create;
 mod list_parts;
 mod list_uploads;
+mod lost_parts;
 mod put_part;
 
 pub(crate) use copy_part::as_body;
