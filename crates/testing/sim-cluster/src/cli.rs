@@ -46,6 +46,9 @@ pub(crate) struct ProgramFiles {
     /// The previous release, for the seeds that upgrade. [default: the program, acting as that release]
     #[arg(long, value_name = "FILE")]
     pub(crate) former: Option<PathBuf>,
+    /// A further variable for all processes, such as a setting.
+    #[arg(long = "env", value_name = "NAME=VALUE", value_parser = variable)]
+    pub(crate) environment: Vec<(String, String)>,
 }
 
 impl ProgramFiles {
@@ -53,8 +56,15 @@ impl ProgramFiles {
     pub(crate) fn flags(&self) -> Vec<String> {
         let program = format!("--program={}", self.program.display());
         let former = self.former.iter().map(|path| format!("--former={}", path.display()));
-        former.chain([program]).collect()
+        let variables =
+            self.environment.iter().map(|(name, value)| format!("--env={name}={value}"));
+        former.chain([program]).chain(variables).collect()
     }
+}
+
+fn variable(text: &str) -> Result<(String, String), String> {
+    let (name, value) = text.split_once('=').ok_or("write NAME=VALUE")?;
+    Ok((name.to_owned(), value.to_owned()))
 }
 
 fn range(text: &str) -> Result<Range<u64>, String> {

@@ -121,6 +121,9 @@ async fn play(site: &Rc<Site>) -> Checked {
     clients.ledger.check()?;
 
     heal(site, &operator).await?;
+    // The daily scan would otherwise never meet what the faults have left.
+    run_worker(site, "lifecycle").await;
+    site.sleep(Duration::from_secs(1)).await;
     let ends_with_loss = dice.happens(0.4);
     if ends_with_loss {
         operator.lose_tolerated_drives().await;
@@ -128,6 +131,12 @@ async fn play(site: &Rc<Site>) -> Checked {
     let audit = async || clients.audit(&site.any_server()).await;
     within(site, "acknowledged data can be read", Duration::from_secs(20), audit).await?;
     if ends_with_loss { Ok(()) } else { collect(site, &clients, &operator).await }
+}
+
+async fn run_worker(site: &Site, name: &str) {
+    for server in site.servers() {
+        server.admin(site, Request::new("POST", format!("/workers/{name}/run"))).await;
+    }
 }
 
 /// Repeats `attempt` until it succeeds, which it must within `limit`.
@@ -231,9 +240,7 @@ async fn collect(site: &Site, clients: &Clients, operator: &Operator<'_>) -> Che
         within(site, CHECK, COLLECTION_TIME, attempt).await?;
         site.timeline.step("all objects are deleted");
         // Only a scrub finds the shards of writers that were killed, and it would come in two weeks.
-        for server in site.servers() {
-            server.admin(site, Request::new("POST", "/workers/scrub/run")).await;
-        }
+        run_worker(site, "scrub").await;
         Ok(())
     };
 

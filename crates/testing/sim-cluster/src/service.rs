@@ -36,6 +36,8 @@ struct MachineProbe {
     /// Whether it said so before and after the requests.
     is_ready: bool,
     takes_writes: bool,
+    /// Why a write of an item has failed, if the machine is ready and does not call the cluster unhealthy.
+    unreported_failure: Served,
     metadata_read: Served,
     object_reads: Served,
     writes: Served,
@@ -71,9 +73,18 @@ impl MachineProbe {
             clients.put_sharded(&server)
         )?;
         let after = readiness().await;
+        let is_ready = before.and(after).is_some();
+        let mut unreported_failure = Ok(());
+        if is_ready && item_write.is_err() {
+            let health = server.ask(site, "/health").await;
+            if matches!(health["status"].as_str(), Some("healthy" | "degraded")) {
+                unreported_failure = item_write.clone();
+            }
+        }
         Ok(Some(Self {
             server,
-            is_ready: before.and(after).is_some(),
+            is_ready,
+            unreported_failure,
             takes_writes: before == Some(true) && after == Some(true),
             metadata_read,
             object_reads: reads.into_iter().collect(),
@@ -149,6 +160,12 @@ fn judge(probes: &[MachineProbe], demand: ServiceDemand) -> Checked {
         return Err(Finding::new("a permitted loss stops no request", listed(failures)));
     }
     let are_objects_readable = probes.iter().any(|probe| probe.object_reads.is_ok());
+    probes.iter().try_for_each(|MachineProbe { server, unreported_failure, .. }| {
+        unreported_failure.clone().map_err(|why| {
+            let evidence = format!("{server} does not say `unhealthy`, but {why}");
+            Finding::new("metadata that takes no write is unhealthy", evidence)
+        })
+    })?;
     probes.iter().try_for_each(|probe| {
         probe.as_promised(are_objects_readable).map_err(|why| {
             Finding::new("a ready machine serves", format!("{} is ready, but {why}", probe.server))

@@ -29,8 +29,8 @@ enum ActiveFault {
     WrongClock(Rc<Server>, i64),
     Lines(Vec<Route>, LineFault),
     Disk(Rc<Drive>, DiskId, DiskFault),
-    /// Other files leave this many bytes on each disk.
-    Full(Vec<(Rc<Drive>, DiskId)>, u64),
+    /// Other files leave this many bytes on each of the named disks.
+    Full(Vec<(String, DiskId)>, u64),
     Unplugged(Rc<Drive>),
     PausedWorker(&'static str),
 }
@@ -94,6 +94,9 @@ impl Weather {
             self.active.borrow_mut().push(fault.clone());
             self.changed_at.set(site.world.now());
             clients.rush().await;
+            if let ActiveFault::Stopped(servers, StopKind::PowerCut) = &*fault {
+                site.world.timeout(SECOND / 10, self.next_sync(servers)).await;
+            }
             site.timeline.step(format_args!("begins: {fault}"));
             let outages = self.begin(&fault).await;
             let usual = dice.scale(SECOND / 2..=30 * SECOND);
@@ -105,10 +108,17 @@ impl Weather {
         }
     }
 
+    /// Returns within a sync of one of `servers`, where a power cut can tear a write.
+    async fn next_sync(&self, servers: &[Rc<Server>]) {
+        while !servers.iter().any(|server| self.site.world.is_syncing(server.machine)) {
+            self.site.sleep_up_to(SECOND / 5000).await;
+        }
+    }
+
     /// In some runs, keeps one worker paused until [`Self::end`], also across restarts.
     pub(crate) async fn hold_worker(&self, dice: Dice) {
         let site = &self.site;
-        let Some(name) = dice.pick(SLOW_WORKERS).filter(|_| dice.happens(0.3)) else {
+        let Some(name) = dice.pick(SLOW_WORKERS).filter(|_| dice.happens(0.4)) else {
             return;
         };
         // The cluster becomes healthy first, or nothing would ever be permitted.
@@ -213,17 +223,22 @@ impl Weather {
                 DiskFault::WritesFail,
                 DiskFault::SyncsFail,
             ])(chance)),
-            11 => {
-                let others = site
-                    .drives()
-                    .into_iter()
-                    .filter(|it| it.path != drive.path && dice.happens(0.4));
-                let disks = others.chain([drive.clone()]).map(|it| (it.clone(), it.disk()));
-                ActiveFault::Full(disks.collect(), dice.one_of(&[0, 40 << 20, 200 << 20]))
-            }
+            11 => ActiveFault::Full(self.draw_disks(dice), dice.one_of(&[0, 40 << 20, 200 << 20])),
             12 => ActiveFault::Unplugged(drive),
             _ => ActiveFault::PausedWorker(dice.one_of(&SLOW_WORKERS)),
         })
+    }
+
+    /// At least one of the drives and the root disks.
+    fn draw_disks(&self, dice: &Dice) -> Vec<(String, DiskId)> {
+        let drives = self.site.drives().into_iter().map(|it| (it.path.clone(), it.disk()));
+        let roots = self.site.servers().into_iter().map(|it| (format!("{it}:/"), it.root));
+        let mut disks: Vec<(String, DiskId)> = drives.chain(roots).collect();
+        let first = disks.remove(dice.index(disks.len()));
+        let share = dice.one_of(&[0.2, 0.6]);
+        disks.retain(|_| dice.happens(share));
+        disks.push(first);
+        disks
     }
 
     /// The lines between `server` and one or all other machines, in one direction or both.
@@ -371,7 +386,7 @@ impl fmt::Display for ActiveFault {
                     out,
                     "{} MiB free on {}",
                     free >> 20,
-                    listed(disks.iter().map(|(drive, _)| drive))
+                    listed(disks.iter().map(|(name, _)| name))
                 )
             }
             Self::Unplugged(drive) => write!(out, "{drive} is unplugged"),

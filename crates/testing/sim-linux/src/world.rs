@@ -170,6 +170,13 @@ impl World {
         }
     }
 
+    /// Whether a disk of `machine` is in the middle of a sync.
+    pub fn is_syncing(&self, machine: MachineId) -> bool {
+        let kernel = self.kernel();
+        let mut disks = kernel.machines[machine.0].mounts.values();
+        disks.any(|disk| kernel.disks[disk.0].is_syncing(clock::now()))
+    }
+
     /// It answers on the network again.
     pub fn restore_power(&self, machine: MachineId) {
         self.kernel().machines[machine.0].is_on = true;

@@ -18,6 +18,10 @@ const SIZES: [u64; 6] = [10, 1_100, 9_000, 9_000, 30_000, 200_000];
 /// The least size of a body of several stripes, which no buffer on its way holds.
 pub(crate) const LARGE_BYTES: u64 = 9 << 20;
 const PART_MIN_BYTES: u64 = 5 << 20;
+/// No object of a run gets old enough for this rule, also by a clock whose error the product tolerates.
+const LIFECYCLE: &str = "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter/>\
+    <Expiration><Days>3</Days></Expiration></Rule></LifecycleConfiguration>";
+const LIFECYCLE_MD5: &str = "bvflRPGxNke+DN/+D05wRg==";
 const SLOW_TIME_MAX: Duration = Duration::from_secs(40);
 
 #[derive(Default)]
@@ -37,7 +41,9 @@ impl Clients {
     }
 
     pub(super) async fn create_bucket(&self, server: &Server) -> Checked<Served> {
-        let mut requests = vec![Request::new("PUT", BUCKET)];
+        let lifecycle = Request::new("PUT", format!("{BUCKET}?lifecycle"));
+        let lifecycle = lifecycle.header("content-md5", LIFECYCLE_MD5).body(LIFECYCLE);
+        let mut requests = vec![Request::new("PUT", BUCKET), lifecycle];
         if self.site.plan.is_versioned {
             let setting =
                 "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";

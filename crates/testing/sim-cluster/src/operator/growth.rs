@@ -40,7 +40,7 @@ impl Operator<'_> {
         .await
     }
 
-    /// Drains some drives, removes them as soon as the product allows it, and throws their disks away.
+    /// Drains some drives, removes them as soon as the product allows it, and throws their disks away now or after the job.
     pub(super) async fn retire_drives(&self) -> Checked {
         let dice = &self.dice;
         let mut leaving: Vec<Rc<Drive>> = Vec::new();
@@ -68,12 +68,23 @@ impl Operator<'_> {
             self.insist(None, &format!("drive drain {id}")).await?;
             ids.push(id);
         }
+        // A write that is under way fails on a disk that is pulled, but succeeds on one that is only removed.
+        let pulls_late = dice.happens(0.6);
         for (drive, id) in leaving.iter().zip(ids) {
             self.remove(Removal::Drive(&id), false).await?;
             self.site.timeline.count("a drained drive is removed");
-            self.site.owner(drive).discard_drive(self.site, drive);
+            self.removed.borrow_mut().push(drive.clone());
+            if !pulls_late {
+                self.discard_removed_drives();
+            }
         }
         Ok(())
+    }
+
+    pub(super) fn discard_removed_drives(&self) {
+        for drive in self.removed.take() {
+            self.site.owner(&drive).discard_drive(self.site, &drive);
+        }
     }
 
     /// A single server that started with fewer than three drives may keep its metadata on the first.

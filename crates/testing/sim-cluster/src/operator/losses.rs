@@ -176,7 +176,14 @@ impl Operator<'_> {
         items
     }
 
-    pub(super) async fn try_loss(&self) -> Checked {
+    /// Often takes one thing after the other, because the answer after a return is the hardest for the product.
+    pub(super) async fn try_losses(&self) -> Checked {
+        while self.try_loss().await? && !self.weather.has_ended() && self.dice.happens(0.6) {}
+        Ok(())
+    }
+
+    /// Returns whether a loss was permitted.
+    async fn try_loss(&self) -> Checked<bool> {
         let site = self.site;
         // The first snapshots are often older than the spread of the metadata.
         if self.dice.happens(0.5) {
@@ -189,11 +196,19 @@ impl Operator<'_> {
             true => self.stop_if_permitted(server).await,
             false => self.take_what_health_permits(server).await,
         };
-        let loss = self.take(async || self.ask_around(&ask).await).await?;
+        let Some(loss) = self.take(async || self.ask_around(&ask).await).await? else {
+            return Ok(false);
+        };
         site.sleep(self.dice.up_to(ABSENCE_MAX)).await;
+        self.settle(loss).await?;
+        Ok(true)
+    }
+
+    /// Decides the fate of what was taken away.
+    async fn settle(&self, loss: PermittedLoss) -> Checked {
+        let site = self.site;
         match loss {
-            None => {}
-            Some(PermittedLoss::Stopped(server, outage)) => {
+            PermittedLoss::Stopped(server, outage) => {
                 if self.has_snapshots(&server) && self.dice.happens(0.4) {
                     self.roll_back_machine(&server, outage).await?;
                 } else {
@@ -202,28 +217,28 @@ impl Operator<'_> {
                     server.end_outage(site, outage);
                 }
             }
-            Some(PermittedLoss::Banned(server)) if self.dice.happens(0.5) => {
+            PermittedLoss::Banned(server) if self.dice.happens(0.5) => {
                 let id = self.look_up(&server.drives()[0], "node").await?;
                 self.insist(None, &format!("node enable {id}")).await?;
                 site.timeline.count("a ban is lifted");
                 server.put_into_service(site);
             }
-            Some(PermittedLoss::Banned(server)) => self.replace_machine(&server).await?,
-            Some(PermittedLoss::RottenDrive(drive)) => {
+            PermittedLoss::Banned(server) => self.replace_machine(&server).await?,
+            PermittedLoss::RottenDrive(drive) => {
                 self.rotten.take();
                 self.replace_drive(&drive).await?;
             }
-            Some(PermittedLoss::Bits(drive)) => {
+            PermittedLoss::Bits(drive) => {
                 site.timeline.count("a drive rots while it serves");
                 site.owner(&drive).admin(site, Request::new("POST", "/workers/scrub/run")).await;
             }
-            Some(PermittedLoss::Drives(drives)) => {
+            PermittedLoss::Drives(drives) => {
                 // The fate of one drive may be that of its machine.
                 for drive in drives.into_iter().filter(|it| site.owner(it).is_in_service()) {
                     self.settle_drive(drive).await?;
                 }
             }
-            Some(PermittedLoss::Machines(servers)) => {
+            PermittedLoss::Machines(servers) => {
                 for (server, outage) in servers {
                     self.settle_machine(server, outage).await?;
                 }

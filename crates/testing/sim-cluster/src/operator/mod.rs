@@ -55,6 +55,8 @@ pub(crate) struct Operator<'a> {
     backup: RefCell<Option<restores::SavedBackup>>,
     /// A drive with damage that the product cannot know of yet. No other loss is safe then, whatever health says.
     rotten: RefCell<Option<Rc<Drive>>>,
+    /// Drives that have left the cluster, and are still plugged in.
+    removed: RefCell<Vec<Rc<Drive>>>,
     is_finalized: Cell<bool>,
 }
 
@@ -73,6 +75,7 @@ impl<'a> Operator<'a> {
             dice,
             backup: RefCell::default(),
             rotten: RefCell::default(),
+            removed: RefCell::default(),
             is_finalized,
         }
     }
@@ -104,6 +107,7 @@ impl<'a> Operator<'a> {
                 }
                 job => self.carry_out(job).await?,
             }
+            self.discard_removed_drives();
             self.site.sleep(dice.up_to(Duration::from_secs(4))).await;
         }
         Ok(())
@@ -117,7 +121,7 @@ impl<'a> Operator<'a> {
             OperatorJob::RetireMachine => self.retire_machine().await?,
             OperatorJob::BackUpOrRestore => self.back_up_or_restore().await?,
             OperatorJob::TakeSnapshots => self.take_snapshots().await,
-            OperatorJob::TryLoss => self.try_loss().await?,
+            OperatorJob::TryLoss => self.try_losses().await?,
         }
         Ok(())
     }

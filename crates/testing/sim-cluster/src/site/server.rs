@@ -25,7 +25,8 @@ const RESTART_PAUSE: Duration = Duration::from_secs(3);
 /// The operator interrupts a command after this time.
 const COMMAND_PATIENCE: Duration = Duration::from_secs(60);
 /// Lines of the log that no fault explains: a safeguard has caught a mistake of the product.
-const BROKEN_INVARIANTS: [&str; 3] = [
+const BROKEN_INVARIANTS: [&str; 4] = [
+    "these objects are lost",
     "garbage that the blob's record names",
     "garbage records cannot be read",
     "messages cannot be read and were skipped",
@@ -203,7 +204,10 @@ impl Server {
             ("UNDERCROFT_ADMIN_TOKEN", Some(ADMIN_TOKEN.to_owned())),
         ];
         let set = variables.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?)));
-        GuestCommand { arguments, environment: set.collect() }
+        GuestCommand {
+            arguments,
+            environment: set.chain(site.programs.environment.clone()).collect(),
+        }
     }
 
     fn serve_arguments(&self, site: &Site) -> Vec<String> {

@@ -161,6 +161,10 @@ impl Disk {
         Ok((self.busy_until, self.tree.begin_sync(inode)))
     }
 
+    pub(crate) fn is_syncing(&self, now: Duration) -> bool {
+        now < self.busy_until
+    }
+
     pub(crate) fn end_sync(&mut self, sync: PendingSync) {
         self.tree.end_sync(sync, self.model.names);
     }
