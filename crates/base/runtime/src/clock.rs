@@ -17,6 +17,12 @@ pub trait Clock: Send + Sync + 'static {
         self.now()
     }
 
+    /// Wall-clock time to store with data: [`Clock::now`], or more while that is known to be far behind. Data that expires by
+    /// age is dated with this, because a machine with the right time would otherwise remove it early.
+    fn timestamp(&self) -> UnixMillis {
+        self.now()
+    }
+
     /// Time since an arbitrary start; never goes back.
     fn monotonic(&self) -> Duration;
 

@@ -5,6 +5,9 @@
 //! [`Clock::certain`]: a [`ProvenClock`] counts on by the monotonic clock from the last moment that it is sure of, and
 //! follows the wall clock no further than [`AHEAD_MAX`] beyond that. A clock that runs on its own, restarts included, stays
 //! within it. One that is further ahead needs evidence: the kernel's word, other machines, or an operator's.
+//!
+//! A clock that is behind loses data too, because new data looks old once the clock is right. So [`Clock::timestamp`]
+//! follows the wall clock no further than [`BEHIND_MAX`] below the counted time, until the same evidence arrives.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,6 +19,8 @@ use crate::Clock;
 
 /// How far the wall clock may be ahead of what is known: a machine may have been off for so long.
 pub const AHEAD_MAX: Duration = Duration::from_secs(24 * 3600);
+/// How far it may be behind. A correction of a clock that was ahead, and was believed, stays within this.
+const BEHIND_MAX: Duration = AHEAD_MAX;
 
 /// See the module.
 pub struct ProvenClock {
@@ -69,6 +74,13 @@ impl ProvenClock {
         (ahead > AHEAD_MAX).then_some(ahead)
     }
 
+    /// By how much the wall clock is behind the known time, when that is more than is believed without evidence.
+    pub fn lag(&self) -> Option<Duration> {
+        let counted = self.known.lock().counted_on(self.inner.monotonic());
+        let behind = Duration::from_millis(counted.0.saturating_sub(self.inner.now().0));
+        (behind > BEHIND_MAX).then_some(behind)
+    }
+
     /// Goes on from what is certain now, and gives it, to be remembered for the next start. A clock that was set back does
     /// not take the known time with it: only evidence does.
     pub fn settle(&self) -> UnixMillis {
@@ -98,6 +110,12 @@ impl Clock for ProvenClock {
         let counted = self.known.lock().counted_on(self.inner.monotonic());
         let wall = self.inner.now();
         if wall <= later(counted, AHEAD_MAX) { wall } else { counted }
+    }
+
+    fn timestamp(&self) -> UnixMillis {
+        let counted = self.known.lock().counted_on(self.inner.monotonic());
+        let wall = self.inner.now();
+        if counted <= later(wall, BEHIND_MAX) { wall } else { counted }
     }
 }
 
@@ -180,6 +198,19 @@ mod tests {
         assert_eq!(proven.settle(), last, "what was known is not forgotten");
         wall.jump_wall_ms(1000 * DAY_MS);
         assert_eq!((proven.certain(), proven.doubtful()), (last, None));
+    }
+
+    #[test]
+    fn a_clock_that_is_days_behind_dates_nothing_until_it_is_confirmed() {
+        let (wall, proven, last) = clocks(-1);
+        assert_eq!((proven.timestamp(), proven.lag()), (wall.now(), None));
+        wall.jump_wall_ms(-8 * DAY_MS);
+        wall.advance(HOUR);
+        assert_eq!((proven.timestamp(), proven.lag()), (later(last, HOUR), Some(216 * HOUR)));
+        let next = ProvenClock::new(wall.clone(), Some(proven.settle()));
+        assert_eq!(next.timestamp(), later(last, HOUR));
+        next.confirm();
+        assert_eq!((next.timestamp(), next.lag()), (wall.now(), None));
     }
 
     #[test]

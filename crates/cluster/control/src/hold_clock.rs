@@ -13,7 +13,7 @@ use crate::handles::Control;
 /// A comparison with the peers is reused this long, because a silent peer delays each one.
 const COMPARISON_LIFE: Duration = Duration::from_secs(60);
 
-/// This machine's time, or the median of all machines that answer if that is later.
+/// This machine's [timestamp](Clock::timestamp), or the median of all machines that answer if that is later.
 pub(crate) struct HoldClock {
     clock: Arc<dyn Clock>,
     node: Option<Arc<Node>>,
@@ -39,14 +39,14 @@ impl HoldClock {
 
     /// The end of a hold that begins now and lasts for `term`.
     pub(crate) async fn after(&self, term: Duration) -> UnixMillis {
-        let Some(node) = &self.node else { return later(self.clock.now(), term) };
+        let Some(node) = &self.node else { return later(self.clock.timestamp(), term) };
         let mut last = self.last.lock().await;
         let comparison = match *last {
             Some(last) if self.clock.monotonic() < last.at + COMPARISON_LIFE => last,
             _ => *last.insert(self.compare(node).await),
         };
         let median = later(comparison.median, self.clock.monotonic() - comparison.at);
-        later(median.max(self.clock.now()), term)
+        later(median.max(self.clock.timestamp()), term)
     }
 
     async fn compare(&self, node: &Node) -> ClockComparison {

@@ -64,11 +64,13 @@ fn is_stale(files: &MachineFiles, certain: UnixMillis) -> bool {
     stored.is_none_or(|stored| stored.0.abs_diff(certain.0) >= REMEMBER_AFTER_MS)
 }
 
-/// Bounds a clock without a history by the median of the other machines' clocks.
+/// Bounds a clock without a history by the median of the other machines' clocks. A later time weakens the guard against
+/// clocks that run ahead, so it takes several machines that agree on it.
 fn adopt_median(clock: &ProvenClock, mut others: Vec<UnixMillis>) {
     others.sort_unstable();
     if let Some(median) = others.get(others.len() / 2) {
-        clock.count_from(clock.now().min(*median));
+        let is_agreed = others.len() > 1 && agrees(*median, &others);
+        clock.count_from(if is_agreed { *median } else { clock.now().min(*median) });
     }
 }
 
@@ -148,7 +150,9 @@ impl Worker for ClockCheck {
     async fn step(&mut self) -> Result<Progress, String> {
         if is_synchronised() == Some(true) {
             self.clock.confirm();
-        } else if let (Some(_), Some(node)) = (self.clock.doubtful(), &self.node) {
+        } else if let (Some(_), Some(node)) =
+            (self.clock.doubtful().or(self.clock.lag()), &self.node)
+        {
             let others = times_of_others(node).await;
             if agrees(self.clock.now(), &others) {
                 self.clock.confirm();
@@ -156,6 +160,14 @@ impl Worker for ClockCheck {
         }
         if is_stale(&self.files, self.clock.settle()) {
             self.store().await.map_err(|error| format!("{error:#}"))?;
+        }
+        if let Some(behind) = self.clock.lag() {
+            return Err(format!(
+                "the clock of this machine is {} days behind what is known, and neither a time server nor another machine \
+                 confirms it: new objects and holds are dated by the known time meanwhile. Set the clock, or say that it is \
+                 right: undercroft clock confirm",
+                behind.as_secs() / (24 * 3600)
+            ));
         }
         match self.clock.doubtful() {
             None => Ok(Progress::Idle(INTERVAL)),
@@ -215,6 +227,19 @@ mod tests {
             let clock = ProvenClock::new(Arc::new(RealClock::new()), None);
             adopt_median(&clock, others);
             assert_eq!(clock.doubtful().is_some(), is_doubted);
+        }
+    }
+
+    #[test]
+    fn a_first_start_doubts_a_clock_that_is_far_behind_several_others() {
+        let now = RealClock::new().now();
+        let far = UnixMillis(2 * now.0);
+        for (others, is_doubted) in
+            [(vec![far], false), (vec![now, far], false), (vec![far, now, far], true)]
+        {
+            let clock = ProvenClock::new(Arc::new(RealClock::new()), None);
+            adopt_median(&clock, others);
+            assert_eq!(clock.lag().is_some(), is_doubted);
         }
     }
 }

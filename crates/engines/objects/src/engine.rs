@@ -449,7 +449,7 @@ impl Engine {
     }
 
     pub(crate) fn now(&self) -> UnixMillis {
-        self.inner.runtime.clock.now()
+        self.inner.runtime.clock.timestamp()
     }
 
     pub(crate) fn new_version(&self) -> VersionId {

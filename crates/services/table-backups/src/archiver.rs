@@ -146,12 +146,12 @@ impl LogArchiver {
     }
 
     async fn archive(&self, table: &TableHandle, from: Revision) -> Result<bool, BackupError> {
-        let (tables, now) = (&self.backups.tables, self.backups.runtime.clock.now());
+        let (tables, now) = (&self.backups.tables, self.backups.runtime.clock.timestamp());
         let settled = self.backups.kv.settled(kv::Slices::ALL_DATA).await?;
         let (mut entries, has_more) = tables.read_log(table, from..=settled, SEGMENT_BYTES).await?;
         // A writer's clock that runs ahead would otherwise end every later cut at its entry.
         let is_due = entries.iter().any(|entry| entry.at.0.abs_diff(now.0) >= SEGMENT_AGE_MS);
-        let now = self.backups.runtime.clock.now();
+        let now = self.backups.runtime.clock.timestamp();
         entries.iter_mut().for_each(|entry| entry.at = entry.at.min(now));
         let Some(last) = entries.last().filter(|_| has_more || is_due) else { return Ok(false) };
         // What an interrupted trim has left of a segment must not become a second, partial one.
@@ -182,7 +182,7 @@ impl LogArchiver {
         let Some(store) = self.backups.find_store(table.owner).await? else { return Ok(false) };
         let window = log.filter(|log| log.cuts.is_empty()).and_then(|log| log.window);
         let needed = window.map_or(0, |window| {
-            window.earliest(self.backups.runtime.clock.now()).0.saturating_sub(GRACE_MS)
+            window.earliest(self.backups.runtime.clock.certain()).0.saturating_sub(GRACE_MS)
         });
         let is_old = |name: &String| {
             segment::log_end(name)

@@ -82,7 +82,7 @@ impl KeptBackups {
         if role.record() != Some(site) {
             return Err(KvError::Unavailable("the role of this site has changed".to_owned()));
         }
-        transfer.kept_at_ms = Some(self.runtime.clock.now());
+        transfer.kept_at_ms = Some(self.runtime.clock.timestamp());
         let mut batch = transfer.batch(Some(found.revision))?;
         role.guard(&mut batch)?;
         Ok(self.commit(batch).await?.then_some(()))

@@ -128,7 +128,7 @@ impl TableBackups {
 
     /// The id of a new transfer, that of its cut, and the time.
     fn new_ids(&self) -> (String, u64, UnixMillis) {
-        let now = self.runtime.clock.now();
+        let now = self.runtime.clock.timestamp();
         let random = self.runtime.entropy.nonzero_u64();
         (format!("{:014}-{:08x}", now.0, random as u32), random, now)
     }

@@ -137,7 +137,7 @@ impl TableBackups {
                 other => BackupError::from(other),
             })?;
         }
-        let now = self.runtime.clock.now();
+        let now = self.runtime.clock.timestamp();
         match transfer.stage.clone() {
             TransferStage::Copy(mut cut) => match self.copy_step(transfer, &mut cut).await? {
                 true if matches!(transfer.kind, TransferKind::Backup { .. }) => transfer.end(now),
@@ -238,7 +238,7 @@ impl TableBackups {
 
     /// Deletes the backups that have expired, and forgets old transfers of other kinds.
     pub(crate) async fn expire(&self) -> Result<(), BackupError> {
-        let now = self.runtime.clock.now();
+        let now = self.runtime.clock.certain();
         for (mut transfer, read) in self.read_all(None).await? {
             if transfer.stage == TransferStage::Clean {
                 // The job that cleans up may have been cancelled. An error must not hold up the recovery logs.

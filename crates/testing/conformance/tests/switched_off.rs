@@ -40,3 +40,9 @@ fn a_slow_clock_does_not_shorten_the_hold_of_a_backup() {
     soak::needs!(Python);
     play(&["slow_backup", "grpc"]);
 }
+
+#[test]
+fn a_slow_clock_does_not_shorten_the_hold_of_a_stopped_server() {
+    soak::needs!(Python);
+    play(&["slow_single_server", "grpc"]);
+}

@@ -354,7 +354,7 @@ impl Keychain {
     pub async fn release_former(&self, sealer: &Sealer) -> Result<(), KvError> {
         let known = sealer.known.clone();
         let spare = [known.spare, known.former].concat();
-        let spare_since_ms = Some(self.inner.runtime.clock.now());
+        let spare_since_ms = Some(self.inner.runtime.clock.timestamp());
         let known = Known { former: vec![], spare, spare_since_ms, ..known };
         self.replace(Some(sealer.revision), &known).await.map(drop)
     }

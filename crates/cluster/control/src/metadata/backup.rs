@@ -1,12 +1,14 @@
 //! Backups of the metadata. A hold keeps the shards that a backup names from garbage collection.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use host::cluster::AtRest;
 use host::records::commit_alone;
 use kv::transfer::{Summary, backup_file};
 use kv::{Batch, Kv, KvError};
+use runtime::ProvenClock;
 use serde::{Deserialize, Serialize};
 use types::{Revision, UnixMillis};
 
@@ -137,7 +139,10 @@ impl Backup {
         let (kv, runtime) = (store.kv(), &place.runtime);
         let cluster = &store.record.as_ref().ok_or(MetadataError::NoClusterRecord)?.id;
         let now = runtime.clock.now();
-        let hold_clock = HoldClock::without_peers(runtime.clock.clone());
+        // A damaged record of the last run must not prevent a backup.
+        let last_run = host::clock::remembered(&*place.disk, &place.meta).ok().flatten();
+        let clock = ProvenClock::new(runtime.clock.clone(), last_run);
+        let hold_clock = HoldClock::without_peers(Arc::new(clock));
         let hold = match self.first_expiry(&hold_clock).await {
             Some(until) => {
                 Some(holds::put(&kv, self.reason(), until, runtime).await.or_outcome(NO_HOLD)?)

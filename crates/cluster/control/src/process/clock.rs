@@ -27,7 +27,7 @@ pub struct ClockStatus {
     /// Workers remove only what expired before this time.
     #[schemars(with = "u64")]
     pub certain_ms: UnixMillis,
-    /// False while the clock is far ahead and no time server, peer or operator has confirmed it.
+    /// False while the clock is far ahead or behind, and no time server, peer or operator has confirmed it.
     pub is_believed: bool,
 }
 
@@ -68,7 +68,7 @@ impl From<&ProvenClock> for ClockStatus {
         Self {
             now_ms: clock.now(),
             certain_ms: clock.certain(),
-            is_believed: clock.doubtful().is_none(),
+            is_believed: clock.doubtful().or(clock.lag()).is_none(),
         }
     }
 }

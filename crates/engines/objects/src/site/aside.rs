@@ -197,7 +197,7 @@ impl BucketCopy {
         source: &BucketState,
         cause: KeepingCause,
     ) -> Result<Option<BucketRef>, SiteError> {
-        let now = self.engine.inner.runtime.clock.certain();
+        let now = self.engine.inner.runtime.clock.timestamp();
         let hold = self.site.keep_deleted().min(REMOVED_KEPT);
         let window = hold.max(WINDOW_MIN);
         let all = self.engine.kept_of(self.bucket.id).await?;

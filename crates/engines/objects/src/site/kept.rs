@@ -132,7 +132,7 @@ impl Engine {
         cause: KeepingCause,
     ) -> Result<Batch, SiteError> {
         let id = found.entry.id;
-        let now = self.inner.runtime.clock.certain();
+        let now = self.inner.runtime.clock.timestamp();
         let access = self.inner.kv.get(&sharing::bucket_key(id)?).await?;
         let kept = KeptBucket {
             v: control::FORMAT_VERSION,

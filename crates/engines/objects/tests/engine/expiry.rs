@@ -139,6 +139,20 @@ async fn one_scan_a_day_reads_the_prefixes_of_rules_and_ignores_a_clock_that_jum
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_object_that_a_slow_clock_has_written_lives_as_long_as_its_rule_says() {
+    const YEAR_MS: i64 = 365 * 24 * 3600 * 1000;
+    let ruled = RuledWorld::new().await;
+    ruled.configure(vec![expiring("", 30)]).await;
+    ruled.clock.jump_wall_ms(-YEAR_MS);
+    ruled.world.put("a", b"x").await;
+    ruled.clock.jump_wall_ms(YEAR_MS);
+    assert_eq!(ruled.scan_after(30).await, Ok(1));
+    assert_eq!(ruled.history("a").await, "1");
+    assert_eq!(ruled.scan_after(1).await, Ok(1));
+    assert_eq!(ruled.history("a").await, "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_versioned_object_gets_a_marker_which_goes_with_the_last_unlocked_version() {
     let ruled = RuledWorld::versioned().await;
     let (world, engine) = (&ruled.world, &ruled.world.engine);

@@ -90,7 +90,7 @@ impl CachedTable {
         // A cut at a time is one revision for the logs of all slices. Other cuts lie at a commit that locks all slices.
         let has_window = self.table.settings.log.as_ref().is_some_and(|log| log.window.is_some());
         batch.is_ordered |= has_window && self.table.settings.is_spread;
-        let at = self.runtime.clock.now();
+        let at = self.runtime.clock.timestamp();
         self.append(
             batch,
             if self.table.settings.is_spread {

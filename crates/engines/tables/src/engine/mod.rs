@@ -460,7 +460,7 @@ impl Inner {
             known.table.require_writable()?;
             let (mut definition, work) = indexes::changed(&known.table, changes)?;
             check_changes(&definition, &known.table.settings, changes)?;
-            let now = self.config.runtime.clock.now();
+            let now = self.config.runtime.clock.timestamp();
             let mut settings = known.table.changed(changes, now);
             let stream = settings.change_stream(&mut definition, changes, now)?;
             let stream = stream.map(|number| (number, Work::Trim));

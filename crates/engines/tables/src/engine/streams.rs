@@ -71,7 +71,7 @@ impl CachedTable {
         let change = Change {
             kind,
             by_service,
-            at: self.runtime.clock.now(),
+            at: self.runtime.clock.timestamp(),
             keys: self.table.definition.keys.of(item),
             new: new.filter(|_| tells_new).cloned(),
             old: old.filter(|_| tells_old).cloned(),

@@ -94,7 +94,7 @@ impl Events {
         let name = QueueName::new(&format!("kept-{:016x}", runtime.entropy.nonzero_u64()));
         let name = name.map_err(|error| KvError::Corrupt(error.to_string()))?;
         let mut hidden = self.renamed(batch, queue, name).await?;
-        let kept_at_ms = runtime.clock.now();
+        let kept_at_ms = runtime.clock.timestamp();
         hidden.kept.get_or_insert_with(|| KeptQueue { name: queue.name.clone(), kept_at_ms });
         batch.put(hidden.record_key()?, control::encode(&hidden)?);
         Ok(())

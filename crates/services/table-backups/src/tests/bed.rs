@@ -45,6 +45,8 @@ const REGION: &str = "us-east-1";
 /// Its wall time moves only when a test sets it. Sleeps are real.
 pub(super) struct TestClock {
     pub(super) now_ms: AtomicU64,
+    /// The part of that time for which there is no evidence.
+    pub(super) unproven_ms: AtomicU64,
     real: RealClock,
 }
 
@@ -52,6 +54,10 @@ pub(super) struct TestClock {
 impl Clock for TestClock {
     fn now(&self) -> UnixMillis {
         UnixMillis(self.now_ms.load(Ordering::Relaxed))
+    }
+
+    fn certain(&self) -> UnixMillis {
+        UnixMillis(self.now().0 - self.unproven_ms.load(Ordering::Relaxed))
     }
 
     fn monotonic(&self) -> Duration {
@@ -169,7 +175,7 @@ async fn start_objects(kv: Arc<dyn Kv>, runtime: Runtime) -> objects::Engine {
 impl TestBed {
     pub(super) async fn new() -> Self {
         let now_ms = AtomicU64::new(1_800_000_000_000);
-        let clock = Arc::new(TestClock { now_ms, real: RealClock::new() });
+        let clock = Arc::new(TestClock { now_ms, unproven_ms: AtomicU64::new(0), real: RealClock::new() });
         let runtime = Runtime { clock: clock.clone(), ..Runtime::real() };
         let commits_left = Arc::new(CommitsLeft(AtomicU64::new(u64::MAX)));
         let kv: Arc<dyn Kv> = Interposed::new(Memory::new(), commits_left.clone());

@@ -67,6 +67,21 @@ async fn a_restore_without_items_fails_when_its_new_table_is_deleted() {
 }
 
 #[tokio::test]
+async fn a_clock_that_is_ahead_expires_no_backup_of_a_deleted_table() {
+    const YEAR_MS: u64 = 365 * 24 * 3600 * 1000;
+    let bed = TestBed::new().await;
+    bed.create_table("source", &["one"]).await;
+    bed.backups.delete_table(bed.may("source").await).await.unwrap();
+    bed.run_jobs().await;
+    bed.clock.now_ms.fetch_add(YEAR_MS, Ordering::Relaxed);
+    for (unproven_ms, backups) in [(YEAR_MS, 1), (0, 0)] {
+        bed.clock.unproven_ms.store(unproven_ms, Ordering::Relaxed);
+        bed.backups.expire().await.unwrap();
+        assert_eq!(bed.backups.list(None).await.unwrap().len(), backups);
+    }
+}
+
+#[tokio::test]
 async fn a_panic_fails_its_transfer_at_once_and_no_other() {
     let bed = TestBed::new().await;
     bed.create_table("source", &[POISON]).await;

@@ -224,7 +224,7 @@ impl SiteTables {
             stored_as: stored.place.name.clone(),
             is_shown: false,
             cause,
-            kept_at_ms: self.runtime().clock.now(),
+            kept_at_ms: self.runtime().clock.timestamp(),
         };
         self.store_hidden(renaming, stored, kept).await
     }

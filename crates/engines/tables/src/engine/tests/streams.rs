@@ -193,6 +193,20 @@ async fn changes_are_kept_for_a_day_and_a_stream_that_has_ended_too() {
 }
 
 #[tokio::test]
+async fn a_change_that_a_slow_clock_has_written_is_kept_for_a_day() {
+    const WEEK_MS: i64 = 7 * 24 * 3600 * 1000;
+    let wall = Arc::new(SimClock::default());
+    let bench = Bench::with_clock(Arc::new(ProvenClock::new(wall.clone(), None))).await;
+    with_stream(&bench, View::KeysOnly).await;
+    wall.jump_wall_ms(-WEEK_MS);
+    bench.put(item([("pk", text("a"))])).await;
+    wall.jump_wall_ms(WEEK_MS);
+    wall.advance(DAY / 2);
+    while bench.engine.tend_indexes().await.expect("it goes on") > 0 {}
+    assert_eq!(told(&bench, 0, Position::default(), 9).await.0.len(), 1);
+}
+
+#[tokio::test]
 async fn a_consumer_that_missed_nothing_resumes_after_any_time() {
     let clock = Arc::new(SimClock::default());
     clock.advance(10 * DAY);

@@ -183,6 +183,20 @@ def slow_backup(site: Site) -> None:
     assert [round(days) for days in days_left] == [7], days_left
 
 
+def slow_single_server(site: Site) -> None:
+    """A server without peers dates its holds by the time of its last run, also while it is stopped."""
+    machine = Machine(site.home / "alone", 1, {"meta"}, "")
+    site.machines.append(machine)
+    site.start(0, machine)
+    eventually(lambda: expect((machine.home / "meta/clock.json").exists(), "the time is not recorded"))
+    machine.stop()
+    machine.environment |= shifted_clock(site.home, -30)
+    made = machine.ask("meta", "backup", str(site.home / "backup"))
+    site.start(0, machine)
+    days_left = [it["left_s"] / DAY_S for it in machine.ask("meta", "holds")["holds"] if it["id"] == made["hold"]]
+    assert [round(days) for days in days_left] == [7], days_left
+
+
 def private_ca(site: Site) -> None:
     """The CA of `--tls-self-signed` lasts thirty years."""
     machine = Machine(site.home / "alone", 1, {"meta"}, "")
@@ -206,7 +220,7 @@ def private_ca(site: Site) -> None:
 
 def main() -> None:
     story, transport, *database = sys.argv[1:]
-    stories = {it.__name__: it for it in (all_at_once, one_returns, banned_stays_out, slow_backup, private_ca)}
+    stories = {it.__name__: it for it in (all_at_once, one_returns, banned_stays_out, slow_backup, slow_single_server, private_ca)}
     with tempfile.TemporaryDirectory() as home:
         site = Site(Path(home), transport, next(iter(database), None))
         try:
