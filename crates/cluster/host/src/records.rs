@@ -5,6 +5,7 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use erasure::Geometry;
 use kv::control::{self, ControlKind};
+use kv::lease::BatchIds;
 use kv::{Attempt, Batch, InvalidKey, Key, Kv, KvError, Outcome};
 use membership::version;
 use placement::{Layout, LayoutError};
@@ -131,6 +132,8 @@ pub(crate) struct Control {
     label: String,
     session: Option<SessionId>,
     sequence: u64,
+    /// The session of a running server. With it, no other is opened.
+    writer: Option<BatchIds>,
     record_revision: Option<Revision>,
     layout_revision: Option<Revision>,
 }
@@ -154,6 +157,7 @@ impl Control {
             label: owner.control_label(),
             session: None,
             sequence: 0,
+            writer: None,
             record_revision: None,
             layout_revision: None,
         }
@@ -271,8 +275,10 @@ impl Control {
         Ok(())
     }
 
-    /// The commit's revision; `None` when somebody else was faster.
-    async fn commit(&mut self, batch: Batch) -> Result<Option<Revision>, RecordError> {
+    async fn next_batch_id(&mut self) -> Result<BatchId, RecordError> {
+        if let Some(writer) = &self.writer {
+            return Ok(writer());
+        }
         let session = match self.session {
             Some(session) => session,
             None => {
@@ -284,7 +290,12 @@ impl Control {
             }
         };
         self.sequence += 1;
-        let id = BatchId { session, sequence: self.sequence };
+        Ok(BatchId { session, sequence: self.sequence })
+    }
+
+    /// The commit's revision; `None` when somebody else was faster.
+    async fn commit(&mut self, batch: Batch) -> Result<Option<Revision>, RecordError> {
+        let id = self.next_batch_id().await?;
         let outcome = kv::commit_repeating(&*self.kv, id, batch).await;
         match outcome.map_err(RecordError::during("writing the control records"))? {
             Outcome::Committed(revision) => Ok(Some(revision)),
@@ -313,23 +324,19 @@ pub async fn commit_alone(
     Ok(revision)
 }
 
-/// Changes the layout of a running cluster, as [`Control::publish`] does, under a session of its own.
+/// Changes the layout of a running cluster, as [`Control::publish`] does, under the server's session. One of its own
+/// could stay open after an outage, and an open session that reports no reads stops all collection.
 ///
 /// # Errors
 /// When `change` refuses, or it cannot be written.
 pub async fn change_layout(
     kv: Arc<dyn Kv>,
     runtime: Runtime,
-    owner: SessionOwner,
+    writer: BatchIds,
     change: impl Fn(&Layout) -> Result<Layout, LayoutError> + Send + Sync,
 ) -> Result<Published, RecordError> {
-    let mut control = Control::new(kv, runtime, owner);
-    let published = control.publish(change).await;
-    if let Err(error) = control.end().await {
-        let error = anyhow::Error::from(error);
-        tracing::warn!("a control session stays open until the next start: {error:#}");
-    }
-    published
+    let control = Control::new(kv, runtime, SessionOwner::Other);
+    Control { writer: Some(writer), ..control }.publish(change).await
 }
 
 /// The layout, and when it was recorded.
@@ -429,6 +436,24 @@ mod tests {
         let found =
             kv.get(&key(control::MOVED).expect("a key")).await.expect("reads").expect("is there");
         assert_eq!(found.value, r#"{"v":1,"to":"etcd://a"}"#);
+    }
+
+    #[tokio::test]
+    async fn a_change_of_the_layout_opens_no_session() {
+        let kv = kv::memory::Memory::new();
+        let session = SessionId::new(1);
+        kv.open_session(session, "server", UnixMillis(0)).await.expect("opens");
+        let record =
+            r#"{"v":1,"id":"c","created_at_ms":5,"root_account":"123456789012","geometries":[]}"#;
+        let mut batch = Batch::default();
+        batch.put(key(control::CLUSTER).expect("a key"), record);
+        kv.commit(BatchId { session, sequence: 1 }, batch).await.expect("commits");
+        let writer: BatchIds = Arc::new(move || BatchId { session, sequence: 2 });
+        let change = |stored: &Layout| Ok(Layout { epoch: 7, ..stored.clone() });
+        change_layout(kv.clone(), Runtime::real(), writer, change).await.expect("is published");
+        let stored = read_layout(&*kv).await.expect("reads");
+        assert_eq!(stored.map(|(layout, _)| layout.epoch), Some(7));
+        assert_eq!(kv.sessions().await.expect("answers").len(), 1);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The copying machine's part in the move of a running cluster. [`host::metadata::cluster_move`] has the protocol.
 
 use host::metadata::MetadataUrl;
-use host::metadata::cluster_move::{ClusterMove, MoveStep};
+use host::metadata::cluster_move::{ClusterMove, MoveStep, give_up};
 use host::metadata::outside::Outside;
 use kv::KvError;
 use kv::transfer::{Copied, Copy, TransferError};
@@ -20,7 +20,7 @@ pub(super) async fn move_cluster(
     progress: &Progress,
 ) -> Result<Copied, TransferError> {
     let (mover, source) = (&control.node_status.mover, &**copy.from.store());
-    let session = mover.begin(source, control.owner).await?;
+    let session = mover.begin(copy.from.store(), control.owner).await?;
     let mut others = Vec::new();
     let copied = async {
         // A machine that starts from here on ends the session, so the list is complete.
@@ -67,8 +67,7 @@ pub(super) async fn move_cluster(
         Ok(_) => late.iter().for_each(|late| {
             progress(&format!("{late}: if it does not follow, stop it and run this command there"))
         }),
-        // Otherwise the next start ends it.
-        Err(_) => drop(source.end_session(session).await),
+        Err(_) => give_up(copy.from.store(), session, &control.runtime).await,
     }
     copied
 }

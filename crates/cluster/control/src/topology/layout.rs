@@ -126,7 +126,7 @@ pub(crate) async fn publish(
     change: impl Fn(&Layout) -> Result<Layout, LayoutError> + Send + Sync,
 ) -> Result<(), LayoutChangeError> {
     let (kv, runtime) = (control.kv.clone(), control.runtime.clone());
-    let published = change_layout(kv, runtime, control.owner, change).await?;
+    let published = change_layout(kv, runtime, control.writer.clone(), change).await?;
     if control.membership.is_none() {
         control.drives.follow(&published.layout);
     }

@@ -169,10 +169,19 @@ impl MoveFollower {
     /// # Errors
     /// Those of the store.
     #[runtime::boxed]
-    pub async fn begin(&self, source: &dyn Kv, owner: SessionOwner) -> Result<SessionId, KvError> {
+    pub async fn begin(
+        &self,
+        source: &Arc<dyn Kv>,
+        owner: SessionOwner,
+    ) -> Result<SessionId, KvError> {
         let session = SessionId::new(self.runtime.entropy.nonzero_u64());
-        source.open_session(session, &owner.label(PURPOSE), self.runtime.clock.now()).await?;
-        Ok(session)
+        let now = self.runtime.clock.now();
+        let opened = source.open_session(session, &owner.label(PURPOSE), now).await;
+        if opened.is_err() {
+            // The store may have opened it without an answer.
+            give_up(source, session, &self.runtime).await;
+        }
+        opened.map(|()| session)
     }
 
     /// Commits the move, unless a machine has given it up. Returns whether it has taken effect.
@@ -311,6 +320,33 @@ impl MoveFollower {
     }
 }
 
+/// Ends the session of a move that has failed. If the store does not answer, this goes on in the background, because an open
+/// session that reports no reads stops all collection.
+#[runtime::boxed]
+pub async fn give_up(source: &Arc<dyn Kv>, session: SessionId, runtime: &Runtime) {
+    if end_if_opened(&**source, session).await.is_ok() {
+        return;
+    }
+    let source = Arc::downgrade(source);
+    let clock = runtime.clock.clone();
+    tokio::spawn(async move {
+        loop {
+            clock.sleep(LOOK).await;
+            let Some(source) = source.upgrade() else { return };
+            if end_if_opened(&*source, session).await.is_ok() {
+                return;
+            }
+        }
+    });
+}
+
+async fn end_if_opened(source: &dyn Kv, session: SessionId) -> Result<(), KvError> {
+    if source.sessions().await?.iter().any(|it| it.id == session) {
+        source.end_session(session).await?;
+    }
+    Ok(())
+}
+
 /// Ends a move for good. Returns it if it has taken effect.
 async fn outcome(source: &dyn Kv, session: SessionId) -> Result<Option<ClusterMove>, KvError> {
     let ended = source.end_session(session).await?;
@@ -324,4 +360,47 @@ async fn outcome(source: &dyn Kv, session: SessionId) -> Result<Option<ClusterMo
     Ok(found
         .filter(|(_, revision)| opened < *revision && *revision < ended)
         .map(|(record, _)| record))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use kv::interpose::{Call, Interposed, Interposer};
+    use types::UnixMillis;
+
+    use super::*;
+
+    struct Outage(AtomicBool);
+
+    #[async_trait::async_trait]
+    impl Interposer for Outage {
+        async fn before(&self, _: Call<'_>) -> Result<(), KvError> {
+            if self.0.load(Ordering::SeqCst) {
+                return Err(KvError::Unavailable("no leader".to_owned()));
+            }
+            Ok(())
+        }
+    }
+
+    #[tokio::test]
+    async fn the_session_of_a_move_that_failed_in_an_outage_ends_after_it() {
+        let memory = kv::memory::Memory::new();
+        let session = SessionId::new(1);
+        memory.open_session(session, PURPOSE, UnixMillis(0)).await.expect("opens");
+        let is_open = async || memory.sessions().await.expect("answers")[0].ended.is_none();
+        let outage = Arc::new(Outage(AtomicBool::new(true)));
+        let source: Arc<dyn Kv> = Interposed::new(memory.clone(), outage.clone());
+
+        let runtime = Runtime::real();
+        give_up(&source, session, &runtime).await;
+        assert!(is_open().await);
+        outage.0.store(false, Ordering::SeqCst);
+        let ends = async {
+            while is_open().await {
+                runtime.clock.sleep(LOOK / 20).await;
+            }
+        };
+        runtime::timeout(&*runtime.clock, 30 * LOOK, ends).await.expect("the session ends");
+    }
 }
