@@ -13,6 +13,7 @@ pub mod cluster;
 mod detached;
 pub mod ephemeral;
 pub mod forming;
+pub mod holders;
 pub mod home;
 pub mod keyring;
 pub mod latest;

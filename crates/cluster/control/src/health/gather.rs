@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use host::cluster::{Cluster, Places, is_unverified};
-use host::keyring::{KeyringFiles, KeyringHolders};
+use host::holders::CopyHolders;
+use host::keyring::KeyringFiles;
 use host::latest::{Known, Latest};
 use host::metadata::{Keeper, Whereabouts};
 use host::node::{Connectivity, Node, PeerDamage, damage_of_others};
@@ -65,7 +66,7 @@ pub struct ServerHealth {
     node: Weak<Node>,
     keyring: Arc<KeyringFiles>,
     /// The last answer of each other node about its copies of the keyring.
-    keyring_holders: Mutex<BTreeMap<NodeId, Option<KeyringHolders>>>,
+    keyring_holders: Mutex<BTreeMap<NodeId, Option<CopyHolders>>>,
     checks: HealthChecks,
 }
 
@@ -241,7 +242,7 @@ impl ServerHealth {
     fn machines(&self, peers: &PeerDamage, metadata: &MetadataReport) -> Option<MachinesReport> {
         let node = self.node.upgrade()?;
         let this = node.id();
-        let holds = |it: &KeyringHolders| it.is_off_the_drives || !it.drives.is_empty();
+        let holds = |it: &CopyHolders| it.is_off_the_drives || !it.drives.is_empty();
         let others = peers.keyring_holders.iter().filter(|(_, it)| it.as_ref().is_none_or(holds));
         let here = this.filter(|_| holds(&self.keyring.holders()));
         let with_keyring = others.map(|(id, _)| *id).chain(here).collect();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use host::keyring::KeyringHolders;
+use host::holders::CopyHolders;
 use net::DriveState;
 use types::{DriveId, NodeId};
 
@@ -62,8 +62,8 @@ impl KeyringReport {
 
 /// Combines the answers of the machines. An older release gives none (`None`), and copies the keyring to all its drives.
 pub(super) fn holding_drives(
-    here: KeyringHolders,
-    others: &BTreeMap<NodeId, Option<KeyringHolders>>,
+    here: CopyHolders,
+    others: &BTreeMap<NodeId, Option<CopyHolders>>,
     nodes: &[NodeReport],
 ) -> Option<Vec<DriveId>> {
     let (mut drives, mut is_off_the_drives) = (here.drives, here.is_off_the_drives);

@@ -14,9 +14,9 @@ use crate::handles::Control;
 use crate::operation::OperationError;
 use crate::topology::losses;
 
-/// How long a removal waits for the machines to report their open reads.
-const READS_PATIENCE: Duration = Duration::from_secs(5);
-const READS_POLL: Duration = Duration::from_millis(250);
+/// How long a removal waits for the machines to report their open reads, or to copy their files to a new drive.
+const REPORT_PATIENCE: Duration = Duration::from_secs(5);
+const REPORT_POLL: Duration = Duration::from_millis(250);
 
 /// The layout was not changed.
 #[derive(Debug, thiserror::Error)]
@@ -61,6 +61,12 @@ pub enum LayoutChangeError {
         /// The metadata directory.
         dir: PathBuf,
     },
+    /// The drive's machine has not shown that it could start without it.
+    #[error(
+        "drive {0} may hold the only copy of its machine's identity or keyring, because that machine is offline or cannot \
+         write them to another drive. Nothing was changed: mend what `undercroft status` says and try again, or use --forced"
+    )]
+    HasMachineFiles(DriveId),
     /// This many objects have reduced redundancy and depend on the drive.
     #[error(
         "objects would be lost that can still be saved ({0}), because they wait for repair or for another drive. \
@@ -83,6 +89,7 @@ impl OperationError for LayoutChangeError {
             | Self::StillRead
             | Self::HasReplica(_)
             | Self::HasStore { .. }
+            | Self::HasMachineFiles(_)
             | Self::Needed(_) => ErrorKind::Conflict,
             Self::Uncounted(error) => error.kind(),
             Self::Record(error) => error.kind(),
@@ -152,23 +159,57 @@ pub(crate) async fn remove_empty(
         for drive in removal.drives() {
             check_no_metadata(control, drive).await?;
         }
-        await_reads(control, &removal).await?;
+        if let Leaving::Drive(id) = leaving {
+            await_report(control, || check_machine_files(control, id)).await?;
+        }
+        await_report(control, || check_reads(&removal)).await?;
         removal.commit().await.map_err(unstored)
     })
     .await?;
     follow_removal(control).await
 }
 
-async fn await_reads(control: &Control, removal: &DriveRemoval) -> Result<(), LayoutChangeError> {
+/// Repeats a check whose refusal may end with a machine's next report.
+async fn await_report<F: Future<Output = Result<(), LayoutChangeError>>>(
+    control: &Control,
+    check: impl Fn() -> F,
+) -> Result<(), LayoutChangeError> {
     let clock = &control.runtime.clock;
-    let deadline = clock.monotonic() + READS_PATIENCE;
-    while removal.may_be_read().await? {
-        if clock.monotonic() >= deadline {
-            return Err(LayoutChangeError::StillRead);
+    let deadline = clock.monotonic() + REPORT_PATIENCE;
+    loop {
+        match check().await {
+            Err(error) if error.kind() == ErrorKind::Conflict && clock.monotonic() < deadline => {
+                clock.sleep(REPORT_POLL).await;
+            }
+            checked => return checked,
         }
-        clock.sleep(READS_POLL).await;
     }
-    Ok(())
+}
+
+async fn check_reads(removal: &DriveRemoval) -> Result<(), LayoutChangeError> {
+    if removal.may_be_read().await? { Err(LayoutChangeError::StillRead) } else { Ok(()) }
+}
+
+/// The operator may erase a removed drive, and a drive that was just added has no copy of its machine's files yet.
+async fn check_machine_files(control: &Control, leaving: DriveId) -> Result<(), LayoutChangeError> {
+    let layout = stored(control).await?;
+    let Some(node) = layout.drive(leaving).map(|drive| drive.node) else { return Ok(()) };
+    // All drives of a server without peers are its own, also those of the folders that `dev` calls nodes.
+    let is_own = |drive: &&Drive| control.membership.is_none() || drive.node == node;
+    let own = layout.drives.iter().filter(is_own).map(|drive| drive.id);
+    let staying: Vec<DriveId> = own.filter(|id| *id != leaving).collect();
+    // A machine that gives up its last drive has nowhere to copy them.
+    if staying.is_empty() {
+        return Ok(());
+    }
+    let status = match control.membership {
+        Some(_) => control.node_statuses().await.remove(&node),
+        None => Some(control.node_status.status()),
+    };
+    match status {
+        Some(status) if !status.depends_on(leaving, &staying) => Ok(()),
+        _ => Err(LayoutChangeError::HasMachineFiles(leaving)),
+    }
 }
 
 /// Removes drives with all that they hold. [`check_forced_removal`] comes first.

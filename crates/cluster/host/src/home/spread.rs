@@ -17,6 +17,7 @@ use super::names::MARKER;
 use super::place::CopyPlace;
 use super::{MachineFiles, lies_in, lock};
 use crate::detached::on_thread;
+use crate::holders::CopyHolders;
 use crate::places::{META_INSIDE, SINGLE};
 use crate::small_file::read_text;
 
@@ -53,6 +54,8 @@ pub(super) struct Spreader {
     /// Every directory that was a drive in this process. Locked for a whole pass.
     drives: Mutex<BTreeSet<PathBuf>>,
     states: Mutex<BTreeMap<PathBuf, PlaceState>>,
+    /// The places that had the files at the last pass.
+    holders: Mutex<CopyHolders>,
 }
 
 #[derive(Clone, Default)]
@@ -119,6 +122,7 @@ impl MachineFiles {
             home_drive,
             drives,
             states,
+            holders: Mutex::default(),
         });
         // A server on full disks must start, so that clients can delete.
         self.spread().or_else(|error| if self.content().is_unsaved { Err(error) } else { Ok(()) })
@@ -129,6 +133,11 @@ impl MachineFiles {
         let Some(spreader) = self.0.spreader.get() else { return Vec::new() };
         let states = lock(&spreader.states);
         states.iter().filter(|(_, state)| state.is_ours).map(|(dir, _)| dir.clone()).collect()
+    }
+
+    /// The places that had the files at the last pass. Does not block.
+    pub(crate) fn holders(&self) -> CopyHolders {
+        self.0.spreader.get().map(|spreader| lock(&spreader.holders).clone()).unwrap_or_default()
     }
 
     /// The directories whose copy the last pass could not update, each with the error. Does not block.
@@ -165,6 +174,7 @@ impl MachineFiles {
         known.extend(drives.open.values().cloned());
         let (is_waiting, with_keyring) = (self.use_key(sealing), drives.is_keyring_kept);
         let targets = spreader.targets(&self.paths().home, &known);
+        let open = drives.open.clone();
         let visit = move |files: &Self, target: &Target| {
             let outcome = files.visit(target, &drives, is_waiting);
             let failure = outcome.as_ref().err().map(|error| format!("{error:#}"));
@@ -173,14 +183,21 @@ impl MachineFiles {
         };
         let (mut held, mut removed) = (None, Vec::new());
         let mut failure = anyhow!("the metadata directory and all drives are away");
+        let mut holders = CopyHolders::default();
         for (target, outcome) in self.on_each(spreader, targets, false, visit) {
             match outcome {
-                Ok(Outcome::Holds(generation)) => held = held.max(Some(generation)),
+                Ok(Outcome::Holds(generation)) => {
+                    held = held.max(Some(generation));
+                    let drive = open.iter().find(|(_, path)| target.drive.as_ref() == Some(*path));
+                    holders.drives.extend(drive.map(|(id, _)| *id));
+                    holders.is_off_the_drives |= target.drive.is_none();
+                }
                 Ok(Outcome::Removed) => removed.push(target),
                 Ok(Outcome::Away | Outcome::Waits) => {}
                 Err(error) => failure = error,
             }
         }
+        *lock(&spreader.holders) = holders;
         let held = held.ok_or(failure)?;
         {
             let mut content = self.content();

@@ -241,9 +241,11 @@ fn a_failed_copy_is_reported_until_it_succeeds() {
     files.put(KEYS, "a secret").expect("the other drives take it");
     let failed: Vec<_> = files.failures().into_iter().map(|(dir, _)| dir).collect();
     assert_eq!(failed, [machine.path("b/meta")]);
+    assert!(files.holders().depends_on(DriveId::new(1), &[DriveId::new(2)]));
     fs::remove_dir(obstacle).expect("removed");
     files.spread().expect("copied");
     assert!(files.failures().is_empty());
+    assert!(!files.holders().depends_on(DriveId::new(1), &[DriveId::new(2)]));
 }
 
 #[test]

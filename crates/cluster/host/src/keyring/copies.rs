@@ -13,27 +13,18 @@ use futures::future::join_all;
 use keys::Keyring;
 use runtime::Clock;
 use runtime::disk::Disk;
-use serde::{Deserialize, Serialize};
 use shards::Store;
 use types::DriveId;
 
 use super::places::{self, COPY};
 use crate::detached::on_thread;
+use crate::holders::CopyHolders;
 use crate::home::lies_in;
 use crate::places::META_INSIDE;
 use crate::small_file::write_mounted;
 
 /// The longest wait for the drives. A slower drive counts once its thread has ended.
 const PATIENCE: Duration = Duration::from_secs(10);
-
-/// The places on one machine that hold the current keyring.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KeyringHolders {
-    /// The drives that have it.
-    pub drives: Vec<DriveId>,
-    /// Set when the file that the operator named has it and lies on no drive.
-    pub is_off_the_drives: bool,
-}
 
 /// One opening of a drive.
 pub(crate) trait DriveMount: Send + Sync + 'static {
@@ -105,10 +96,10 @@ impl KeyringCopies {
     }
 
     /// The places that held `keyring` at their last check. Does not block.
-    pub(super) fn holders(&self, keyring: &Arc<Keyring>) -> KeyringHolders {
+    pub(super) fn holders(&self, keyring: &Arc<Keyring>) -> CopyHolders {
         let mut files = self.watched();
         files.retain(|file| lock(&file.state).holds(keyring));
-        KeyringHolders {
+        CopyHolders {
             drives: files.iter().filter_map(|file| Some(file.drive.as_ref()?.id)).collect(),
             is_off_the_drives: files.iter().any(|file| file.drive.is_none()),
         }

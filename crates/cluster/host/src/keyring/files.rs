@@ -11,9 +11,10 @@ use runtime::disk::Disk;
 use tenancy::{Keychain, RotationError, Stage};
 use types::ErrorKind;
 
-use super::copies::{DriveList, KeyringCopies, KeyringHolders};
+use super::copies::{DriveList, KeyringCopies};
 use super::places;
 use super::traces::KeyringTraces;
+use crate::holders::CopyHolders;
 use crate::home::{KEYRING, MARKER, MachineFiles};
 
 /// The keyring's file on this machine, and its copies.
@@ -130,8 +131,13 @@ impl KeyringFiles {
     }
 
     /// The places that hold this process's keyring; none while it is missing. Does not block.
-    pub fn holders(&self) -> KeyringHolders {
+    pub fn holders(&self) -> CopyHolders {
         self.keychain().keyring().map(|keyring| self.copies.holders(&keyring)).unwrap_or_default()
+    }
+
+    /// The places that hold the machine's own files. Does not block.
+    pub(crate) fn home_holders(&self) -> CopyHolders {
+        self.home.as_ref().map(MachineFiles::holders).unwrap_or_default()
     }
 
     /// Gives the keychain the cluster's keyring, if this machine has it. Creates one only for a cluster that never had one.

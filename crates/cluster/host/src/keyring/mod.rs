@@ -22,7 +22,6 @@ use runtime::Runtime;
 use tenancy::access_keys::AccessKeys;
 use tenancy::{Credentials, Keychain};
 
-pub use copies::KeyringHolders;
 pub(crate) use copies::{DriveMount, OpenDrive};
 pub use files::{KeyringFiles, RenewError};
 pub use places::{COPY, parse, read, read_saved, usable, write as install, write_copy};

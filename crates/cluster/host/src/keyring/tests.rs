@@ -17,6 +17,7 @@ use types::{BatchId, DriveId, SessionId, UnixMillis};
 
 use super::copies::DriveList;
 use super::*;
+use crate::holders::CopyHolders;
 
 struct TestMount(PathBuf);
 
@@ -192,12 +193,12 @@ async fn a_drive_counts_only_while_it_holds_the_current_keyring() {
 async fn the_operators_own_file_has_no_copies_and_is_watched() {
     let machine = TestMachine::new().await;
     let files = machine.start(Some("safe/keys.json")).await;
-    let apart = KeyringHolders { drives: Vec::new(), is_off_the_drives: true };
+    let apart = CopyHolders { drives: Vec::new(), is_off_the_drives: true };
     assert_eq!(files.holders(), apart);
     assert!(!machine.path("a/meta").join(COPY).exists());
     fs::rename(files.path(), machine.path("a/keys.json")).expect("moved");
     files.spread().await;
-    assert_eq!(files.holders(), KeyringHolders::default());
+    assert_eq!(files.holders(), CopyHolders::default());
     files.spread().await;
     assert_eq!(files.holders(), apart);
 

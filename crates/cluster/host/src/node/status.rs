@@ -25,7 +25,8 @@ use super::directory::Directory;
 use super::peer_knowledge::FollowedRecords;
 use super::upkeep_lease::UpkeepLease;
 use super::worker_status::WorkerStatus;
-use crate::keyring::{KeyringFiles, KeyringHolders, OtherMachines};
+use crate::holders::CopyHolders;
+use crate::keyring::{KeyringFiles, OtherMachines};
 use crate::metadata::SessionOwner;
 use crate::metadata::cluster_move::{MoveFollower, MoveStep};
 
@@ -111,7 +112,10 @@ pub struct NodeStatus {
     unrecoverable: Option<u64>,
     /// The places that hold its keyring; absent in releases that seal no objects.
     #[serde(default)]
-    keyring_holders: Option<KeyringHolders>,
+    keyring_holders: Option<CopyHolders>,
+    /// The places that hold its identity and its other files; absent before 0.5.
+    #[serde(default)]
+    file_holders: Option<CopyHolders>,
     /// See [`runtime::Throttle::load_percent`]; absent before 0.4.
     #[serde(default)]
     pub(super) load_percent: u8,
@@ -127,6 +131,12 @@ impl NodeStatus {
     /// Whether its counts of waiting and unreadable blobs are current. An older release keeps them after it has lost the lease.
     pub fn does_upkeep(&self) -> bool {
         self.has_duty || self.ranges > 0
+    }
+
+    /// Whether the node would lose its files or its keyring with `leaving`, if only the drives of `staying` remain.
+    pub fn depends_on(&self, leaving: DriveId, staying: &[DriveId]) -> bool {
+        let mut kinds = self.file_holders.iter().chain(&self.keyring_holders);
+        kinds.any(|holders| holders.depends_on(leaving, staying))
     }
 }
 
@@ -144,7 +154,7 @@ pub struct PeerDamage {
     /// Unreadable blobs in their shares.
     pub unrecoverable: u64,
     /// The places that hold the keyring, for each node that answered; `None` from an older release.
-    pub keyring_holders: BTreeMap<NodeId, Option<KeyringHolders>>,
+    pub keyring_holders: BTreeMap<NodeId, Option<CopyHolders>>,
     /// What each node that answered reaches; `None` from an older release.
     pub connectivity: BTreeMap<NodeId, Option<Connectivity>>,
 }
@@ -214,6 +224,7 @@ impl StatusServer {
             recent_shards: Some(self.engine.recent_shards()),
             unrecoverable: Some(figures.unrecoverable),
             keyring_holders: Some(self.keyring.holders()),
+            file_holders: Some(self.keyring.home_holders()),
             load_percent: self.engine.throttle().load_percent(),
             connectivity: self.node.upgrade().map(|node| node.connectivity()),
             followed: self.node.upgrade().and_then(|node| node.followed_records()),

@@ -1,0 +1,40 @@
+//! The places on one machine that hold a current copy of its keyring, or of its own files.
+
+use serde::{Deserialize, Serialize};
+use types::DriveId;
+
+/// See the module.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CopyHolders {
+    /// The drives that have it.
+    pub drives: Vec<DriveId>,
+    /// Set when a place that lies on no drive has it.
+    pub is_off_the_drives: bool,
+}
+
+impl CopyHolders {
+    /// Whether the machine would lose its last copy with `leaving`, if only the drives of `staying` remain.
+    pub fn depends_on(&self, leaving: DriveId, staying: &[DriveId]) -> bool {
+        let has_another =
+            self.is_off_the_drives || staying.iter().any(|it| self.drives.contains(it));
+        self.drives.contains(&leaving) && !has_another
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_copy_that_stays_replaces_one_that_leaves() {
+        let [old, removed, new] = [1, 2, 3].map(DriveId::new);
+        let mut holders = CopyHolders { drives: vec![old, removed], is_off_the_drives: false };
+        assert!(holders.depends_on(old, &[new]));
+        assert!(!holders.depends_on(new, &[old]));
+        assert!(
+            !CopyHolders { is_off_the_drives: true, ..holders.clone() }.depends_on(old, &[new])
+        );
+        holders.drives.push(new);
+        assert!(!holders.depends_on(old, &[new]));
+    }
+}
