@@ -215,9 +215,10 @@ impl Report {
         outlook.require(Need::MetadataReads, metadata.available);
         outlook.require(Need::AllRecords, !metadata.available || metadata.is_readable());
         // The flag does not reach a machine without a replica, but the state of each replica does.
-        let voters = self.voters().count();
-        let with_room = self.voters().filter(|voter| !voter.is_out_of_room).count();
-        let is_full = voters > 0 && with_room <= voters / 2;
+        // A replica that is down is reported as a voter even if it is none.
+        let voters = self.voters().filter(|it| it.is_up).count().max(metadata.replicas as usize);
+        let with_room = self.voters().filter(|voter| voter.is_up && !voter.is_out_of_room).count();
+        let is_full = self.voters().any(|voter| voter.is_out_of_room) && with_room <= voters / 2;
         outlook.require(Need::MetadataWrites, !metadata.refuses_writes && !is_full);
         outlook.require(Need::NoUnreadableObjects, self.redundancy.unreadable_objects == 0);
         outlook.require(Need::AnyWritableDrive, self.drives().any(|it| it.state == DriveState::Up));
@@ -300,14 +301,15 @@ impl Report {
     }
 
     fn quorum_margin(&self, lacking: &BTreeSet<DriveId>) -> Margin {
-        let voters = self.voters().count();
-        if voters == 0 {
+        if self.metadata.members.is_empty() {
             return Some(match &self.metadata {
                 outside if outside.is_outside => Tolerance::UNLIMITED,
                 single if single.is_in_a_drive => on_one_machine(0),
                 _ => on_one_machine(u32::MAX),
             });
         }
+        // While the voters change, the quorum needs some that are still reported as catching up.
+        let voters = self.voters().count().max(self.metadata.replicas as usize);
         // A drive that is full for shards still has the reserve from which its replica writes.
         let is_sound = |drive: &&DriveReport| {
             matches!(drive.state, DriveState::Up | DriveState::Full) && !drive.is_silent
@@ -388,6 +390,31 @@ mod tests {
         assert_eq!(told(&report), [1, 0, 0]);
         assert!(reasons(&report, 3).contains("keyring"));
         assert!(reasons(&cluster(2, 1), 1).contains("to write objects"));
+    }
+
+    #[test]
+    fn no_machine_may_stop_while_the_voters_change() {
+        let mut report = cluster(3, 1);
+        report.metadata.members = voters(1..=3);
+        report.metadata.replicas = 3;
+        assert_eq!(reasons(&report, 2), "");
+        for confirmed in [1, 0] {
+            report.metadata.members[confirmed..].iter_mut().for_each(|it| it.is_voter = false);
+            assert!(reasons(&report, 2).contains("quorum"), "{confirmed}");
+        }
+    }
+
+    #[test]
+    fn a_voter_that_is_down_lends_no_room_to_one_that_is_full() {
+        let mut report = cluster(3, 1);
+        report.metadata.members = voters(1..=4);
+        report.metadata.replicas = 3;
+        report.metadata.members[0].is_out_of_room = true;
+        report.metadata.members[3].is_up = false;
+        assert!(readiness(&report).takes_writes, "the fourth was still catching up");
+        report.metadata.members[1].is_up = false;
+        assert!(!readiness(&report).takes_writes);
+        assert_eq!(assess(&report).status, Status::Unhealthy);
     }
 
     /// Machines of one drive and one voter each, and blobs with a shard on each.
