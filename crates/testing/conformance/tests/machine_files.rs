@@ -336,6 +336,8 @@ fn a_drive_that_lacks_only_its_replica_gets_another_at_the_start() {
     let host = Host::new();
     host.start(DATA).stop();
     fs::remove_dir_all(host.path("b/meta/replica")).expect("removed");
+    // A replica that was set aside leaves its directory.
+    fs::create_dir(host.path("b/meta/replica")).expect("made");
     let _server = host.start(DATA);
     until("it has a replica", || host.path("b/meta/replica/replica.json").exists());
 }

@@ -39,6 +39,7 @@ pub use marker::{Engine, MARKER, Marker, NotMarked, read_file};
 pub(crate) use marker::{remove as remove_marker, write_file};
 pub use outside::Outside;
 pub use owner::SessionOwner;
+pub(crate) use replicas::is_vacant;
 pub use replicas::{Keeper, ReplicaCount, replica_dir};
 pub(crate) use replicas::{REPLICA, site_of};
 pub use survey::set_aside;

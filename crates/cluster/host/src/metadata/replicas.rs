@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use kv::{Kv as _, MemberState, MemberStatus};
-use kv_raft::{Place, Raft, Site};
+use kv_raft::{Found, Place, Raft, Site};
 use placement::{Drive, DriveRole, Layout};
 use runtime::Clock;
 use runtime::disk::Disk;
@@ -30,6 +30,11 @@ pub(crate) const REPLICA: &str = "replica";
 /// The directory of the replica on the drive at `drive`.
 pub fn replica_dir(drive: &Path) -> PathBuf {
     drive.join(META_INSIDE).join(REPLICA)
+}
+
+/// Whether `place` is sure to hold no replica. Its directory may exist: one that was set aside leaves its lock. Blocks.
+pub(crate) fn is_vacant(place: Place) -> bool {
+    Raft::survey(None, &[place]).iter().all(|surveyed| surveyed.found == Found::Nothing)
 }
 
 /// A drive of `layout` as a site for a replica, unless it is leaving the cluster.
@@ -134,7 +139,7 @@ impl Keeper {
                 clock.sleep(LOOK).await;
             }
             // An old image of the drive can be from before it had a replica. A drive in service is no empty mount point.
-            if keeper.lacks_replica(&path).await {
+            if keeper.lacks_replica(drive, node, &path).await {
                 keeper.replace(drive);
             }
             let mut places = keeper.places.lock().unwrap_or_else(PoisonError::into_inner);
@@ -144,11 +149,10 @@ impl Keeper {
         });
     }
 
-    async fn lacks_replica(&self, drive: &Path) -> bool {
-        let disk = self.disk.clone();
-        let dir = replica_dir(drive);
-        let exists = on_thread("replica-look", move || disk.exists(&dir));
-        matches!(runtime::timeout(&*self.clock, PATIENCE, exists).await, Some(Ok(Ok(false))))
+    async fn lacks_replica(&self, drive: DriveId, node: NodeId, path: &Path) -> bool {
+        let place = Place { drive, node, dir: replica_dir(path), disk: self.disk.clone() };
+        let looked = on_thread("replica-look", move || is_vacant(place));
+        matches!(runtime::timeout(&*self.clock, PATIENCE, looked).await, Some(Ok(true)))
     }
 
     async fn is_running(&self, drive: DriveId) -> bool {
