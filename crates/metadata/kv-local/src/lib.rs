@@ -400,14 +400,18 @@ impl Kv for Lsm {
         }
         // Measuring waits for a batch that is being synced.
         let measuring = timeout(&*self.shared.clock, MEASURE_TIMEOUT, self.measurer.run(measure));
-        if let Some(Ok(measured)) = measuring.await {
-            *self.measured.lock() = measured?;
-        }
-        let DiskUse { disk_bytes, warning, is_out_of_room } = self.measured.lock().clone();
+        let measured = measuring.await;
         let failure = match self.shared.queue.why_shut() {
             Some(shut @ (Shut::Failed(_) | Shut::Full(_))) => Some(shut.error().to_string()),
             _ => None,
         };
+        match measured {
+            Some(Ok(Ok(measured))) => *self.measured.lock() = measured,
+            // A disk that has failed a write often fails this too, and only the first failure tells the operator what to do.
+            Some(Ok(Err(error))) if failure.is_none() => return Err(error),
+            _ => {}
+        }
+        let DiskUse { disk_bytes, warning, is_out_of_room } = self.measured.lock().clone();
         Ok(KvStatus {
             engine: "lsm",
             replicas: 1,
