@@ -448,6 +448,7 @@ impl Engine {
         }
     }
 
+    /// The time for new records. It can lie ahead, so nothing is removed by it.
     pub(crate) fn now(&self) -> UnixMillis {
         self.inner.runtime.clock.timestamp()
     }

@@ -14,7 +14,7 @@ use tables::engine::TableHandle;
 use tables::recovery::TableLog;
 use types::{Revision, TableId, UnixMillis};
 
-use crate::error::BackupError;
+use crate::error::{BackupError, INTERNAL_ERROR};
 use crate::store::QuotaRule;
 use crate::{TableBackups, segment};
 
@@ -145,13 +145,25 @@ impl LogArchiver {
         moved
     }
 
+    /// A segment keeps its dates for good. Early ones would expire it, and late ones would end every later cut before it.
+    fn trusted_time(&self) -> Result<UnixMillis, BackupError> {
+        let clock = &self.backups.runtime.clock;
+        let timestamp = clock.timestamp();
+        if timestamp > clock.now() {
+            let cause = "the log waits, because this machine's clock is behind the time that it knew. \
+                         Set the clock, or run `undercroft clock confirm`";
+            return Err(BackupError::Failed(INTERNAL_ERROR, cause.to_owned()));
+        }
+        Ok(timestamp)
+    }
+
     async fn archive(&self, table: &TableHandle, from: Revision) -> Result<bool, BackupError> {
-        let (tables, now) = (&self.backups.tables, self.backups.runtime.clock.timestamp());
+        let (tables, now) = (&self.backups.tables, self.trusted_time()?);
         let settled = self.backups.kv.settled(kv::Slices::ALL_DATA).await?;
         let (mut entries, has_more) = tables.read_log(table, from..=settled, SEGMENT_BYTES).await?;
         // A writer's clock that runs ahead would otherwise end every later cut at its entry.
         let is_due = entries.iter().any(|entry| entry.at.0.abs_diff(now.0) >= SEGMENT_AGE_MS);
-        let now = self.backups.runtime.clock.timestamp();
+        let now = self.trusted_time()?;
         entries.iter_mut().for_each(|entry| entry.at = entry.at.min(now));
         let Some(last) = entries.last().filter(|_| has_more || is_due) else { return Ok(false) };
         // What an interrupted trim has left of a segment must not become a second, partial one.

@@ -37,7 +37,7 @@ impl RestoreWorker {
     }
 
     async fn work(&mut self) -> Result<Progress, Failure> {
-        let mut due = restore::due_range(self.engine.now());
+        let mut due = restore::due_range(self.engine.inner.runtime.clock.certain());
         if let Some(last) = self.last.take() {
             due = due.and_then(|due| due.beyond(&last, Direction::Forward));
         }

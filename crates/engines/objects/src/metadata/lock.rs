@@ -130,9 +130,15 @@ impl BucketState {
 }
 
 impl Engine {
+    /// The time that the dates of retentions are compared with. [`Engine::now`] can be later, and would end them early; the
+    /// retention clock already guards against a wall clock that is behind.
+    pub(crate) fn lock_date(&self) -> UnixMillis {
+        self.inner.runtime.clock.now()
+    }
+
     async fn lock_time(&self) -> Result<LockTime, Failure> {
         let running_ms = self.running_ms().await?;
-        Ok(LockTime { wall: self.now(), running_ms })
+        Ok(LockTime { wall: self.lock_date(), running_ms })
     }
 
     /// The waiver for the removal of a version with this lock. Reads the retention clock only if it decides.
@@ -142,7 +148,7 @@ impl Engine {
         bypasses_governance: bool,
     ) -> Result<LockWaiver, Failure> {
         let may_have_ended = lock.retention.is_some_and(|retention| {
-            retention.until <= self.now() && !is_bypassed(retention, bypasses_governance)
+            retention.until <= self.lock_date() && !is_bypassed(retention, bypasses_governance)
         });
         let now = if may_have_ended { self.lock_time().await? } else { LockTime::default() };
         Ok(LockWaiver { now, bypasses_governance })

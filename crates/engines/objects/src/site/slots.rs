@@ -446,7 +446,7 @@ impl SlotWork<'_> {
         if let Version::Object(object) = &mut old.version {
             // The primary removes no version on hold, so it has lifted the hold since its last call.
             object.lock.legal_hold.take_if(|_| !is_unsent);
-            is_retained = object.lock.retention.is_some_and(|it| it.until > engine.now());
+            is_retained = object.lock.retention.is_some_and(|it| it.until > engine.lock_date());
             let waiver = engine.lock_waiver(&object.lock, false).await?;
             is_locked = waiver.check_removal(&object.lock).is_err();
         }

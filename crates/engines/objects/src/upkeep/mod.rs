@@ -259,7 +259,7 @@ impl Engine {
         let statuses: Vec<_> = drives.iter().map(|(drive, status)| (drive.id, *status)).collect();
         let states: Vec<_> = statuses.iter().map(|(id, status)| (*id, status.state)).collect();
         if upkeep.refills.observe(&statuses, now) {
-            tracing::info!(target: REPAIR_LOG, "a drive was made again, empty: what it lacks is looked for");
+            tracing::info!(target: REPAIR_LOG, "a drive is new or unverified, so a sweep looks for the shards that it lacks");
             self.sweep();
         }
         let changes = upkeep.absences.observe(&states, now, self.inner.options.out_after);

@@ -42,7 +42,7 @@ impl NameSweeper {
         }
         let _turn = inner.throttle.turn(Urgency::Upkeep).await;
         let kept_ms = REMOVED_KEPT_DAYS * INTERVAL.as_millis() as u64;
-        let limit = self.engine.now().0.saturating_sub(kept_ms);
+        let limit = self.engine.inner.runtime.clock.certain().0.saturating_sub(kept_ms);
         let (mut batch, mut seen, mut stopped_at) = (Batch::default(), 0, None);
         let mut other_buckets = BTreeSet::new();
         let mut visit = |_, key: &[u8], value: &[u8], revision| {

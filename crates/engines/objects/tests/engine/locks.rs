@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kv::{Batch, Key, control};
 use objects::*;
-use runtime::{Clock as _, SimClock};
+use runtime::{Clock as _, ProvenClock, SimClock};
 use types::{Revision, UnixMillis};
 
 use crate::repair::Crew;
@@ -152,6 +152,18 @@ async fn a_clock_that_is_behind_does_not_shorten_a_default_retention() {
     vault.clock.advance(47 * HOUR);
     assert!(vault.is_kept(version).await);
     vault.clock.advance(HOUR);
+    assert!(!vault.is_kept(version).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_clock_that_was_ahead_and_is_corrected_frees_nothing() {
+    let mut vault = Vault::new().await;
+    let last_run = UnixMillis(vault.clock.now().0 + YEAR_MS as u64);
+    let proven = Arc::new(ProvenClock::new(vault.clock.clone(), Some(last_run)));
+    vault.world.engine = vault.world.engine_with(|it| it.runtime.clock = proven.clone()).await;
+    let version = vault.put(vault.for_length(DAY)).await;
+    assert!(vault.is_kept(version).await);
+    vault.clock.advance(DAY);
     assert!(!vault.is_kept(version).await);
 }
 

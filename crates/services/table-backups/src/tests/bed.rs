@@ -47,6 +47,8 @@ pub(super) struct TestClock {
     pub(super) now_ms: AtomicU64,
     /// The part of that time for which there is no evidence.
     pub(super) unproven_ms: AtomicU64,
+    /// The distance to a later time that was known before.
+    pub(super) lag_ms: AtomicU64,
     real: RealClock,
 }
 
@@ -58,6 +60,10 @@ impl Clock for TestClock {
 
     fn certain(&self) -> UnixMillis {
         UnixMillis(self.now().0 - self.unproven_ms.load(Ordering::Relaxed))
+    }
+
+    fn timestamp(&self) -> UnixMillis {
+        UnixMillis(self.now().0 + self.lag_ms.load(Ordering::Relaxed))
     }
 
     fn monotonic(&self) -> Duration {
@@ -175,7 +181,12 @@ async fn start_objects(kv: Arc<dyn Kv>, runtime: Runtime) -> objects::Engine {
 impl TestBed {
     pub(super) async fn new() -> Self {
         let now_ms = AtomicU64::new(1_800_000_000_000);
-        let clock = Arc::new(TestClock { now_ms, unproven_ms: AtomicU64::new(0), real: RealClock::new() });
+        let clock = Arc::new(TestClock {
+            now_ms,
+            unproven_ms: AtomicU64::new(0),
+            lag_ms: AtomicU64::new(0),
+            real: RealClock::new(),
+        });
         let runtime = Runtime { clock: clock.clone(), ..Runtime::real() };
         let commits_left = Arc::new(CommitsLeft(AtomicU64::new(u64::MAX)));
         let kv: Arc<dyn Kv> = Interposed::new(Memory::new(), commits_left.clone());

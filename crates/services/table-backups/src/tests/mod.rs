@@ -7,11 +7,11 @@ mod lost_spans;
 use std::sync::atomic::Ordering;
 
 use jobs::JobState;
-use runtime::Clock as _;
+use runtime::{Clock as _, Worker as _};
 use serde_json::json;
 use tenancy::Refusal;
 
-use crate::{BackupError, TransferStatus};
+use crate::{BackupError, LogArchiver, TransferStatus};
 use bed::{POISON, SESSION_MS, TestBed, line, root};
 
 /// More than one step of an import stores.
@@ -64,6 +64,31 @@ async fn a_restore_without_items_fails_when_its_new_table_is_deleted() {
     bed.run_jobs().await;
     let restore = bed.backups.last_restore_into(target.owner, &target.name).await.unwrap().unwrap();
     assert_eq!(restore.final_failure().unwrap().code, "TableNotFound");
+}
+
+#[tokio::test]
+async fn a_log_waits_until_a_clock_that_was_set_back_is_confirmed() {
+    const DAY_MS: u64 = 24 * 3600 * 1000;
+    let bed = TestBed::new().await;
+    let mut archiver = LogArchiver::new(bed.backups.clone(), usize::MAX);
+    let mut archive = async || {
+        archiver.round_asked();
+        archiver.step().await.unwrap();
+        bed.backups.logged_tables().await.unwrap().remove(0).failure
+    };
+    bed.create_table("source", &["first"]).await;
+    bed.clock.lag_ms.store(365 * DAY_MS, Ordering::Relaxed);
+    bed.put_item("source", "second").await;
+    bed.clock.now_ms.fetch_add(DAY_MS / 24, Ordering::Relaxed);
+    assert!(archive().await.is_some_and(|why| why.contains("clock confirm")));
+
+    bed.clock.lag_ms.store(0, Ordering::Relaxed);
+    assert_eq!(archive().await, None);
+    let confirmed = bed.clock.now();
+    bed.clock.now_ms.fetch_add(DAY_MS / 24, Ordering::Relaxed);
+    bed.restore_to("source", confirmed, "copy").await.unwrap();
+    bed.run_jobs().await;
+    assert!(bed.serves("copy", "second").await);
 }
 
 #[tokio::test]

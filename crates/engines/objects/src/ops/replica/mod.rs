@@ -167,7 +167,7 @@ impl Engine {
         // The refusal follows the commit, so that a Deny never withholds a later date or a hold.
         if source.is_bypass_denied
             && let Some((kept, wanted)) = new.lock.retention.zip(sent.lock.retention)
-            && (kept.until == wanted.until || wanted.until > self.now())
+            && (kept.until == wanted.until || wanted.until > self.lock_date())
             && kept.mode != wanted.mode
         {
             return Err(ReplicaError::ModeKept.into());
