@@ -266,7 +266,10 @@ impl fmt::Display for Response {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match elements(self.text(), "Message").next() {
             Some(message) => write!(out, "{} {}: {message}", self.status, self.error_code()),
-            None if self.is_whole => write!(out, "{} {:.300}", self.status, self.text()),
+            None if self.is_whole => {
+                let words: Vec<&str> = self.text().split_whitespace().collect();
+                write!(out, "{} {:.300}", self.status, words.join(" "))
+            }
             None => write!(out, "{}, cut after {} bytes", self.status, self.body.len()),
         }
     }

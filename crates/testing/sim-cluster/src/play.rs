@@ -17,7 +17,7 @@ use crate::http::{Request, Slowness};
 use crate::operator::Operator;
 use crate::site::{CommandOutput, Site};
 use crate::timeline::Timeline;
-use crate::weather::Weather;
+use crate::weather::{Weather, listed};
 use crate::{Checked, Finding, plan, service};
 
 /// After the faults, the cluster is healthy within this time.
@@ -98,21 +98,32 @@ async fn play(site: &Rc<Site>) -> Checked {
     let operator = Operator::new(site, &weather, &clients, dice.split());
     form(site, &clients, &operator).await?;
 
+    let worker_dice = dice.split();
+    let story = suffer_and_recover(site, &clients, &weather, &operator, dice);
+    futures::try_join!(story, weather.hold_worker(worker_dice).map(Ok)).map(drop)
+}
+
+async fn suffer_and_recover(
+    site: &Site,
+    clients: &Clients,
+    weather: &Weather,
+    operator: &Operator<'_>,
+    dice: Dice,
+) -> Checked {
     let winds =
-        join_all((0..dice.one_of(&[1, 1, 2, 3])).map(|_| weather.blow(&clients, dice.split())));
+        join_all((0..dice.one_of(&[1, 1, 2, 3])).map(|_| weather.blow(clients, dice.split())));
     let storm = async {
         site.sleep(site.plan.stormy_time).await;
         site.timeline.step("no more faults begin");
         weather.end();
     };
     let faults = async {
-        futures::join!(winds, storm, weather.hold_worker(dice.split()));
-        weather.resume_workers().await;
+        futures::join!(winds, storm);
         Ok(())
     };
     let operations = async {
         let is_damage_known = || operator.rotten_drive().is_none();
-        let balancer = service::watch_readiness(site, &clients, &weather, is_damage_known);
+        let balancer = service::watch_readiness(site, clients, weather, is_damage_known);
         futures::try_join!(faults, balancer, operator.work())?;
         clients.set_state(ClientState::Ended).await;
         Ok(())
@@ -120,17 +131,17 @@ async fn play(site: &Rc<Site>) -> Checked {
     futures::try_join!(operations, clients.work())?;
     clients.ledger.check()?;
 
-    heal(site, &operator).await?;
+    heal(site, operator).await?;
     // The daily scan would otherwise never meet what the faults have left.
     run_worker(site, "lifecycle").await;
     site.sleep(Duration::from_secs(1)).await;
-    let ends_with_loss = dice.happens(0.4);
+    let ends_with_loss = dice.happens(0.3) || weather.holds_sweep();
     if ends_with_loss {
         operator.lose_tolerated_drives().await;
     }
     let audit = async || clients.audit(&site.any_server()).await;
     within(site, "acknowledged data can be read", Duration::from_secs(20), audit).await?;
-    if ends_with_loss { Ok(()) } else { collect(site, &clients, &operator).await }
+    if ends_with_loss { Ok(()) } else { collect(site, clients, operator).await }
 }
 
 async fn run_worker(site: &Site, name: &str) {
@@ -195,7 +206,7 @@ async fn heal(site: &Site, operator: &Operator<'_>) -> Checked {
         for server in site.servers() {
             let health = server.ask(site, "/health").await;
             if health["status"] != "healthy" {
-                operator.restart_suspect_drives(&health).await;
+                operator.follow_advice(&health).await?;
                 if site.world.now() > began + ROT_PATIENCE {
                     operator.replace_rotten_drive().await?;
                 }
@@ -219,19 +230,27 @@ async fn collect(site: &Site, clients: &Clients, operator: &Operator<'_>) -> Che
     const CHECK: &str = "the space of deleted objects returns";
     /// The heads of segments, and the records of deletions.
     const REST_BYTES_PER_DRIVE: u64 = 512 << 10;
+    /// A hole frees only whole blocks, and a drive's open segment is not compacted.
+    const REST_BYTES_PER_SHARD: u64 = 4096;
 
+    let rest_bytes = REST_BYTES_PER_DRIVE + REST_BYTES_PER_SHARD * clients.object_writes();
     let shrinks_to = async |bytes: u64| {
         let is_small = async || {
             let drives = site.drives();
-            let files = drives.iter().flat_map(|drive| site.world.files(drive.disk()));
-            let shards = files.filter(|file| !file.path.starts_with("/meta"));
-            let used: u64 = shards.map(|file| file.allocated_bytes).sum();
-            let most = bytes + REST_BYTES_PER_DRIVE * drives.len() as u64;
-            Ok(if used <= most {
-                Ok(())
-            } else {
-                Err(format!("shards take {used} bytes, not {most}"))
-            })
+            let mut files = Vec::new();
+            for drive in &drives {
+                let all = site.world.files(drive.disk()).into_iter();
+                let shards = all.filter(|file| !file.path.starts_with("/meta"));
+                files.extend(shards.map(|it| (it.allocated_bytes, format!("{drive}{}", it.path))));
+            }
+            let used: u64 = files.iter().map(|(bytes, _)| bytes).sum();
+            let most = bytes + rest_bytes * drives.len() as u64;
+            if used <= most {
+                return Ok(Ok(()));
+            }
+            files.sort_unstable();
+            let largest = files.iter().rev().take(5).map(|(bytes, path)| format!("{path} {bytes}"));
+            Ok(Err(format!("shards take {used} bytes, not {most}: {}", listed(largest))))
         };
         within(site, CHECK, COLLECTION_TIME, is_small).await
     };

@@ -140,7 +140,7 @@ pub(crate) async fn check(site: &Site, clients: &Clients, demand: ServiceDemand)
             try_join_all(running.map(|it| MachineProbe::of(site, clients, it, keys, demand)))
                 .await?;
         let probes: Vec<MachineProbe> = probes.into_iter().flatten().collect();
-        match judge(&probes, demand) {
+        match judge(&probes, demand, are_objects_readable(site, &probes).await) {
             Err(_) if !is_last => {
                 site.sleep(PAUSE.max((site.world.now() + RECOVERY_TIME - deadline) / 2)).await
             }
@@ -149,7 +149,21 @@ pub(crate) async fn check(site: &Site, clients: &Clients, demand: ServiceDemand)
     }
 }
 
-fn judge(probes: &[MachineProbe], demand: ServiceDemand) -> Checked {
+/// Whether a machine has read from the drives what another one could not.
+async fn are_objects_readable(site: &Site, probes: &[MachineProbe]) -> bool {
+    if probes.iter().all(|probe| probe.object_reads.is_ok()) {
+        return true;
+    }
+    for probe in probes.iter().filter(|probe| probe.object_reads.is_ok()) {
+        // A machine that knows of unreadable objects may have answered from its cache.
+        if probe.server.ask(site, "/health").await["unreadable_objects"] == 0 {
+            return true;
+        }
+    }
+    false
+}
+
+fn judge(probes: &[MachineProbe], demand: ServiceDemand, are_objects_readable: bool) -> Checked {
     let failures: Vec<String> = probes.iter().filter_map(|probe| probe.all().err()).collect();
     let is_met = match demand {
         ServiceDemand::Ready => true,
@@ -159,7 +173,6 @@ fn judge(probes: &[MachineProbe], demand: ServiceDemand) -> Checked {
     if !is_met {
         return Err(Finding::new("a permitted loss stops no request", listed(failures)));
     }
-    let are_objects_readable = probes.iter().any(|probe| probe.object_reads.is_ok());
     probes.iter().try_for_each(|MachineProbe { server, unreported_failure, .. }| {
         unreported_failure.clone().map_err(|why| {
             let evidence = format!("{server} does not say `unhealthy`, but {why}");

@@ -16,6 +16,8 @@ const SECOND: Duration = Duration::from_secs(1);
 const LOOK: Duration = Duration::from_millis(200);
 /// Outlasts all repetitions of a commit.
 const LONG_FAULT: Duration = Duration::from_secs(65);
+/// The time for which a sweep that was paused for a whole run outlasts the faults.
+const SWEEP_DELAY: Duration = Duration::from_secs(12);
 /// Workers whose pause stands for the hours that they take in a large store.
 const SLOW_WORKERS: [&str; 5] = ["sweep", "sweep", "repair", "rebalance", "shard-census"];
 
@@ -57,6 +59,8 @@ pub(crate) struct Weather {
     /// The number of [`FrozenWeather`] values.
     freezes: Cell<usize>,
     has_ended: Cell<bool>,
+    /// Set while the sweep stays paused beyond the end of the faults.
+    holds_sweep: Cell<bool>,
 }
 
 /// No fault begins or ends while this exists.
@@ -74,6 +78,7 @@ impl Weather {
             changed_at: Cell::default(),
             freezes: Cell::new(0),
             has_ended: Cell::new(false),
+            holds_sweep: Cell::new(false),
         }
     }
 
@@ -115,19 +120,36 @@ impl Weather {
         }
     }
 
-    /// In some runs, keeps one worker paused until [`Self::end`], also across restarts.
+    /// In some runs, keeps one worker paused until [`Self::end`], also across restarts. Then it resumes all workers, also
+    /// on machines that did not answer when their fault ended.
     pub(crate) async fn hold_worker(&self, dice: Dice) {
         let site = &self.site;
-        let Some(name) = dice.pick(SLOW_WORKERS).filter(|_| dice.happens(0.4)) else {
-            return;
-        };
+        let held = dice.pick(SLOW_WORKERS).filter(|_| dice.happens(0.5));
         // The cluster becomes healthy first, or nothing would ever be permitted.
         site.sleep(dice.up_to(20 * SECOND)).await;
-        site.timeline.step(format_args!("the worker {name} is paused until the faults end"));
-        while !self.has_ended() {
-            self.steer(name, "pause").await;
-            site.sleep(3 * SECOND).await;
+        if let Some(name) = held {
+            site.timeline.step(format_args!("the worker {name} is paused until the faults end"));
         }
+        while !(self.has_ended() && self.is_calm()) {
+            if let Some(name) = held {
+                self.steer(name, "pause").await;
+            }
+            site.sleep(2 * SECOND).await;
+        }
+        for worker in SLOW_WORKERS.into_iter().filter(|name| *name != "sweep") {
+            self.steer(worker, "resume").await;
+        }
+        // In a large store, health is asked long before a sweep has ended.
+        if held == Some("sweep") {
+            self.holds_sweep.set(true);
+            site.sleep(SWEEP_DELAY).await;
+            self.holds_sweep.set(false);
+        }
+        self.steer("sweep", "resume").await;
+    }
+
+    pub(crate) fn holds_sweep(&self) -> bool {
+        self.holds_sweep.get()
     }
 
     /// All faults end as soon as the weather is not frozen.
@@ -332,13 +354,6 @@ impl Weather {
             servers.iter().map(|it| it.admin(&self.site, Request::new("POST", &path))),
         )
         .await;
-    }
-
-    /// Resumes the workers of machines that did not answer when their fault ended.
-    pub(crate) async fn resume_workers(&self) {
-        for worker in &SLOW_WORKERS[1..] {
-            self.steer(worker, "resume").await;
-        }
     }
 }
 

@@ -56,3 +56,33 @@ fn a_drive_that_returns_from_before_its_replica_gets_a_new_one() {
 fn a_backup_from_a_machine_with_a_slow_clock_keeps_its_data() {
     replay(15112);
 }
+
+#[test]
+fn a_failed_change_of_the_layout_stops_no_collection() {
+    replay(32018);
+}
+
+#[test]
+fn a_machine_keeps_its_identity_when_its_first_drive_is_removed() {
+    replay(31077);
+}
+
+#[test]
+fn no_machine_may_stop_while_the_voters_change() {
+    replay(40029);
+}
+
+#[test]
+fn one_full_and_one_stopped_voter_of_three_are_unhealthy() {
+    replay(31134);
+}
+
+#[test]
+fn a_single_store_that_lost_its_disk_asks_for_a_restart() {
+    replay(31049);
+}
+
+#[test]
+fn a_replica_that_was_set_aside_is_replaced() {
+    replay(40032);
+}

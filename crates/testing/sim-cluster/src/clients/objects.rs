@@ -163,6 +163,11 @@ impl Clients {
         .collect()
     }
 
+    /// The number of bodies that the cluster has acknowledged.
+    pub(crate) fn object_writes(&self) -> u64 {
+        self.objects.tags.borrow().len() as u64
+    }
+
     /// After a restore, no object is known to exist.
     pub(crate) fn forget_kept_objects(&self) {
         self.objects.kept.take();

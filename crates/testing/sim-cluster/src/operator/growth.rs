@@ -44,7 +44,7 @@ impl Operator<'_> {
     pub(super) async fn retire_drives(&self) -> Checked {
         let dice = &self.dice;
         let mut leaving: Vec<Rc<Drive>> = Vec::new();
-        for _ in 0..dice.within(1..=3) {
+        for _ in 0..dice.one_of(&[1, 2, 3, 3]) {
             let stays = |drive: &Rc<Drive>| !leaving.iter().any(|other| Rc::ptr_eq(other, drive));
             let Some(drive) = dice.pick(self.site.drives().into_iter().filter(stays)) else {
                 break;

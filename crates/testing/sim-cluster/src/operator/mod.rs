@@ -94,7 +94,7 @@ impl<'a> Operator<'a> {
         // As with the faults, each run has only some kinds of job.
         let mut jobs: Vec<OperatorJob> = JOBS.into_iter().filter(|_| dice.happens(0.4)).collect();
         jobs.extend(vec![OperatorJob::TryLoss; 1 + jobs.len() / 2]);
-        let spanning_chance = dice.one_of(&[0.0, 0.7]);
+        let spanning_chance = dice.one_of(&[0.2, 0.8]);
         while !self.weather.has_ended() {
             self.dice.replace(dice.split());
             match dice.one_of(&jobs) {
@@ -122,6 +122,15 @@ impl<'a> Operator<'a> {
             OperatorJob::BackUpOrRestore => self.back_up_or_restore().await?,
             OperatorJob::TakeSnapshots => self.take_snapshots().await,
             OperatorJob::TryLoss => self.try_losses().await?,
+        }
+        Ok(())
+    }
+
+    /// Does what the problems in a report of health ask for.
+    pub(crate) async fn follow_advice(&self, health: &Value) -> Checked {
+        self.restart_after_failed_writes(health).await;
+        if has_problem(health, "Add a drive to keep the parity") {
+            self.add_drive().await?;
         }
         Ok(())
     }
@@ -161,7 +170,7 @@ impl<'a> Operator<'a> {
             }
             if self.weather.has_ended() && world.now() > began + Duration::from_secs(5) {
                 let health = self.site.running_server().ask(self.site, "/health").await;
-                self.restart_suspect_drives(&health).await;
+                self.restart_after_failed_writes(&health).await;
             }
             let rotten = self.rotten_drive();
             if rotten.is_some_and(|drive| self.site.owner(&drive).refusal().is_some()) {
@@ -222,6 +231,12 @@ impl<'a> Operator<'a> {
         })
         .await
     }
+}
+
+/// Whether a problem in a report of health has these words.
+fn has_problem(health: &Value, words: &str) -> bool {
+    let mut problems = health["problems"].as_array().into_iter().flatten();
+    problems.any(|problem| problem.as_str().is_some_and(|text| text.contains(words)))
 }
 
 /// By its id.

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use serde_json::Value;
 
-use super::{Operator, Removal};
+use super::{Operator, Removal, has_problem};
 use crate::Checked;
 use crate::http::Request;
 use crate::service::NOTICE_TIME;
@@ -117,17 +117,18 @@ impl Operator<'_> {
         Ok(())
     }
 
-    /// A drive that has failed a write takes none until its server restarts.
-    pub(crate) async fn restart_suspect_drives(&self, health: &Value) {
+    /// A drive or a single metadata store that has failed a write takes none until its server restarts.
+    pub(super) async fn restart_after_failed_writes(&self, health: &Value) {
         let site = self.site;
+        let has_failed_store = has_problem(health, "until the process is started again");
         let is_suspect = |drive: &Rc<Drive>| {
             let nodes = health["nodes"].as_array().into_iter().flatten();
             let mut entries = nodes.filter_map(|node| node["drives"].as_array()).flatten();
             entries.any(|entry| entry["path"] == *drive.path && entry["state"] == "suspect")
         };
         for server in site.servers() {
-            if server.drives().iter().any(is_suspect) {
-                site.timeline.step(format_args!("{server} has a suspect drive, and restarts"));
+            if has_failed_store || server.drives().iter().any(is_suspect) {
+                site.timeline.step(format_args!("{server} has failed a write, and restarts"));
                 let outage = server.stop(site, StopKind::Terminate);
                 server.stopped(site).await;
                 server.end_outage(site, outage);
