@@ -139,7 +139,7 @@ impl Weather {
         for worker in SLOW_WORKERS.into_iter().filter(|name| *name != "sweep") {
             self.steer(worker, "resume").await;
         }
-        // In a large store, health is asked long before a sweep has ended.
+        // In a large store, the operator asks health long before a sweep has ended.
         if held == Some("sweep") {
             self.holds_sweep.set(true);
             site.sleep(SWEEP_DELAY).await;
