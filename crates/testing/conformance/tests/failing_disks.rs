@@ -173,7 +173,12 @@ fn with_two_of_three_disks_failing_nothing_is_answered() {
     // A replica notices its disk's failure when it writes.
     let write = Client::script("faults/value.py", &server, &scratch).args(&["put", "unsure"]);
     let write = write.spawn_to(&scratch.path().join("write.said"));
-    await_health(&server, |health| replicas(health, "down").len() == 2);
+    let health = await_health(&server, |health| replicas(health, "down").len() == 2);
+    // Health already calls a replica down when its drive fails a probe, which can come before that write.
+    for member in list(&health["metadata"], "members").iter().filter(|it| it["state"] == "down") {
+        let id = member["id"].as_str().expect("an id");
+        server.await_log(&format!("has stopped; the others go on replica={id}"));
+    }
     drop(write);
     script("faults/outage.py", &server, &scratch, &["gone", "5"]);
     let health = server.health();
