@@ -293,7 +293,7 @@ impl Control {
         Ok(BatchId { session, sequence: self.sequence })
     }
 
-    /// The commit's revision; `None` when somebody else was faster.
+    /// Returns the commit's revision, or `None` if another writer changed the records first.
     async fn commit(&mut self, batch: Batch) -> Result<Option<Revision>, RecordError> {
         let id = self.next_batch_id().await?;
         let outcome = kv::commit_repeating(&*self.kv, id, batch).await;

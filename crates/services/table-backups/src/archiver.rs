@@ -158,7 +158,8 @@ impl LogArchiver {
     }
 
     async fn archive(&self, table: &TableHandle, from: Revision) -> Result<bool, BackupError> {
-        let (tables, now) = (&self.backups.tables, self.trusted_time()?);
+        let tables = &self.backups.tables;
+        let now = self.trusted_time()?;
         let settled = self.backups.kv.settled(kv::Slices::ALL_DATA).await?;
         let (mut entries, has_more) = tables.read_log(table, from..=settled, SEGMENT_BYTES).await?;
         // A writer's clock that runs ahead would otherwise end every later cut at its entry.

@@ -20,10 +20,12 @@ const REFILL: RefillId = RefillId::new(7);
 
 /// Loses a drive, and makes it again empty in its place.
 async fn make_again(world: &World, drive: DriveId) {
-    let (dir, disk) = (world.drive_dir(drive), Arc::new(RealDisk));
+    let dir = world.drive_dir(drive);
+    let disk = Arc::new(RealDisk);
     world.carrier.detach(drive).expect("a drive").close().await;
     std::fs::remove_dir_all(&dir).expect("removed");
-    let (cluster, node) = ("00".to_owned(), NodeId::new(drive.get()));
+    let cluster = "00".to_owned();
+    let node = NodeId::new(drive.get());
     let identity = Identity { v: 1, cluster, drive, node, created_at_ms: 1 };
     Store::format_for_refill(disk, &dir, &identity, REFILL).expect("made again");
     open(world, drive);
