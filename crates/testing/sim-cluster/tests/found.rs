@@ -86,3 +86,8 @@ fn a_single_store_that_lost_its_disk_asks_for_a_restart() {
 fn a_replica_that_was_set_aside_is_replaced() {
     replay(40032);
 }
+
+#[test]
+fn a_start_without_its_disks_does_not_deny_a_lost_drive() {
+    replay(34169);
+}

@@ -80,7 +80,12 @@ pub(super) fn plan(
         .filter(|drive| !present.contains_key(&drive.id))
         .map(|drive| (drive.path_hint.as_str(), drive))
         .collect();
-    if let Refill::Only(accepted) = refill {
+    // Without a layout, a place that cannot be read may hold the cluster that knows the lost drives. Its refusal comes first.
+    let may_hide_layout =
+        layout.drives.is_empty() && seen.iter().any(|it| matches!(it.found, Found::Unreadable(_)));
+    if let Refill::Only(accepted) = refill
+        && !may_hide_layout
+    {
         accepted.iter().try_for_each(|path| check_accepted(path, &seen, &gone))?;
     }
     let is_refilled = |slot: &Slot| match refill {
@@ -312,6 +317,15 @@ mod tests {
         let accepted = [PathBuf::from("a")];
         let refused = plan(&layout, CLUSTER, moved, Refill::Only(&accepted));
         assert!(matches!(refused, Err(Refusal::NotAccepted { .. })), "its drive was moved away");
+    }
+
+    #[test]
+    fn a_disk_that_is_not_mounted_is_no_proof_that_no_drive_was_lost() {
+        let unmounted = Found::Unreadable("nothing is mounted".to_owned());
+        let places = vec![seen("a", Found::Empty), seen("b", unmounted)];
+        let accepted = [PathBuf::from("a")];
+        let refused = plan(&Layout::empty(), "", places, Refill::Only(&accepted));
+        assert!(matches!(refused, Err(Refusal::Unreadable { .. })));
     }
 
     #[test]
