@@ -252,7 +252,14 @@ async fn collect(site: &Site, clients: &Clients, operator: &Operator<'_>) -> Che
             let largest = files.iter().rev().take(5).map(|(bytes, path)| format!("{path} {bytes}"));
             Ok(Err(format!("shards take {used} bytes, not {most}: {}", listed(largest))))
         };
-        within(site, CHECK, COLLECTION_TIME, is_small).await
+        // A scrub that races with the collection of a blob may leave its stray shards to the next pass.
+        let second_scrub = async {
+            site.sleep(COLLECTION_TIME / 2).await;
+            run_worker(site, "scrub").await;
+            std::future::pending().await
+        };
+        let waiting = within(site, CHECK, COLLECTION_TIME, is_small);
+        select(waiting.boxed_local(), second_scrub.boxed_local()).await.factor_first().0
     };
     let delete_all = async || {
         let attempt = async || clients.empty_bucket(&site.any_server()).await;

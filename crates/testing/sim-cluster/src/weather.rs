@@ -34,6 +34,8 @@ enum ActiveFault {
     /// Other files leave this many bytes on each of the named disks.
     Full(Vec<(String, DiskId)>, u64),
     Unplugged(Rc<Drive>),
+    /// All machines lose power, and start again before these drives are mounted.
+    LateMounts(Vec<Rc<Drive>>),
     PausedWorker(&'static str),
 }
 
@@ -221,6 +223,10 @@ impl Weather {
                 let error = dice.scale(SECOND..=400 * 86_400 * SECOND).as_millis() as i64;
                 ActiveFault::WrongClock(server, dice.one_of(&[error, -error]))
             }
+            // A single server has no lines, and few power cuts hit the journal of its database.
+            5..=8 if site.plan.transport.is_none() => {
+                ActiveFault::Stopped(vec![server], StopKind::PowerCut)
+            }
             5 | 6 => ActiveFault::Lines(self.draw_routes(server, dice)?, LineFault::Cut),
             7 => ActiveFault::Lines(self.draw_routes(server, dice)?, LineFault::DropsCalls),
             8 => {
@@ -246,6 +252,11 @@ impl Weather {
                 DiskFault::SyncsFail,
             ])(chance)),
             11 => ActiveFault::Full(self.draw_disks(dice), dice.one_of(&[0, 40 << 20, 200 << 20])),
+            12 if dice.happens(0.3) => {
+                let mut late = site.drives();
+                late.retain(|other| Rc::ptr_eq(other, &drive) || dice.happens(0.5));
+                ActiveFault::LateMounts(late)
+            }
             12 => ActiveFault::Unplugged(drive),
             _ => ActiveFault::PausedWorker(dice.one_of(&SLOW_WORKERS)),
         })
@@ -308,6 +319,13 @@ impl Weather {
                 disks.iter().for_each(|(_, disk)| site.world.fill(*disk, Some(*free)))
             }
             ActiveFault::Unplugged(drive) => drive.unplug(site),
+            ActiveFault::LateMounts(drives) => {
+                let servers = site.servers();
+                let outages: Vec<_> =
+                    servers.iter().map(|it| it.stop(site, StopKind::PowerCut)).collect();
+                drives.iter().for_each(|drive| drive.unplug(site));
+                servers.iter().zip(outages).for_each(|(server, it)| server.end_outage(site, it));
+            }
             ActiveFault::PausedWorker(name) => self.steer(name, "pause").await,
         }
         Vec::new()
@@ -327,6 +345,7 @@ impl Weather {
                 disks.iter().for_each(|(_, disk)| site.world.fill(*disk, None))
             }
             ActiveFault::Unplugged(drive) => drive.plug_in(site),
+            ActiveFault::LateMounts(drives) => drives.iter().for_each(|it| it.plug_in(site)),
             ActiveFault::PausedWorker(name) => self.steer(name, "resume").await,
         }
     }
@@ -405,6 +424,9 @@ impl fmt::Display for ActiveFault {
                 )
             }
             Self::Unplugged(drive) => write!(out, "{drive} is unplugged"),
+            Self::LateMounts(drives) => {
+                write!(out, "all machines restart before the mount of {}", listed(drives))
+            }
             Self::PausedWorker(name) => write!(out, "the worker {name} is paused"),
         }
     }

@@ -107,6 +107,10 @@ impl<'a> Operator<'a> {
                 }
                 job => self.carry_out(job).await?,
             }
+            if !self.removed.borrow().is_empty() && self.dice.happens(0.4) {
+                // The server lets go of a removed drive by itself, if its disk stays long enough.
+                self.site.sleep(Duration::from_secs(10)).await;
+            }
             self.discard_removed_drives();
             self.site.sleep(dice.up_to(Duration::from_secs(4))).await;
         }
