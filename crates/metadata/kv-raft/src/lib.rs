@@ -104,7 +104,7 @@ use runtime::{Clock, Runtime};
 use tokio::sync::{Notify, watch};
 
 use fence::Fence;
-use remote::Remote;
+use remote::{KeptLines, Remote};
 use replica::{NotOpened, Replica, Setup};
 use shared::{Placement, Shared};
 use supervisor::Supervisor;
@@ -138,16 +138,18 @@ pub struct Raft {
 struct Paths {
     local: Arc<LocalTransport>,
     transport: Arc<dyn Transport>,
+    lines: Option<Arc<KeptLines>>,
 }
 
 impl Paths {
-    fn new(options: &RaftOptions, history: HistoryId) -> Self {
+    fn new(options: &RaftOptions, history: HistoryId, runtime: &Runtime) -> Self {
         let local = Arc::new(LocalTransport::default());
-        let transport: Arc<dyn Transport> = match &options.peers {
-            Some(peers) => Arc::new(Remote::new(local.clone(), peers.clone(), history)),
+        let lines = options.peers.clone().map(|peers| KeptLines::new(peers, runtime.clock.clone()));
+        let transport: Arc<dyn Transport> = match &lines {
+            Some(lines) => Arc::new(Remote::new(local.clone(), lines.clone(), history)),
             None => local.clone(),
         };
-        Self { local, transport }
+        Self { local, transport, lines }
     }
 }
 
@@ -418,8 +420,8 @@ impl Raft {
 
     /// Answers what another process asks the replicas of this one, over a line that it has laid ([`kv::line::Peers::open`]). The
     /// caller has made sure that it is a node of the cluster: whoever speaks here can change every record. Dropped when
-    /// the asker has hung up.
-    pub async fn answer(&self, mut line: Box<dyn Line>) {
+    /// the asker has hung up. The line stays open for further questions, until `closing` or until this engine closes.
+    pub async fn answer(&self, mut line: Box<dyn Line>, closing: impl Future<Output = ()> + Send) {
         let shared = &self.shared;
         if shared.is_closed() {
             return;
@@ -428,7 +430,15 @@ impl Raft {
             shared.hear(report, None);
             shared.report()
         };
-        let answered = remote::answer(&shared.local, shared.setup.history, swapped, &mut *line);
+        let mut closed = shared.closed.subscribe();
+        let closing = async {
+            tokio::select! {
+                () = closing => {}
+                _ = runtime::until(&mut closed, |is_closed| *is_closed) => {}
+            }
+        };
+        let history = shared.setup.history;
+        let answered = remote::answer(&shared.local, history, swapped, &mut *line, closing);
         if let Err(error) = answered.await {
             tracing::debug!(error, "a question of another metadata replica was not answered");
         }
@@ -509,7 +519,7 @@ fn build_with(
     options: RaftOptions,
     runtime: Runtime,
 ) -> Result<Arc<Shared>, KvError> {
-    let paths = Paths::new(&options, history);
+    let paths = Paths::new(&options, history, &runtime);
     build(RaftOptions { history: Some(history), ..options }, runtime, paths)
 }
 
@@ -546,6 +556,7 @@ fn build(options: RaftOptions, runtime: Runtime, paths: Paths) -> Result<Arc<Sha
         runtime,
         options,
         transport: paths.transport,
+        lines: paths.lines,
         fence: Arc::new(Fence::new(peers)),
         round_trips: Arc::default(),
     };

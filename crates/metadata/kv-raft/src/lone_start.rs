@@ -114,7 +114,7 @@ impl Shared {
     /// If the open replicas are a majority, asks the other members whether they know more. It must precede the first election.
     /// A member that does not answer cannot be waited for, because the majority has the right to go on without it.
     pub(super) async fn check_lone_start(&self) {
-        let Some(peers) = &self.setup.options.peers else { return };
+        let Some(lines) = &self.setup.lines else { return };
         let replicas = self.open_replicas();
         let last_id =
             |replica: &&Arc<Replica>| replica.log.state().last.map(|id| (id.term, id.index));
@@ -136,7 +136,7 @@ impl Shared {
         let mut others: BTreeSet<NodeId> = stored.nodes().map(|(_, node)| node.node).collect();
         others.remove(&newest.place.node);
         let ask = async |node| {
-            let asked = remote::tell(&**peers, node, self.setup.history, self.report());
+            let asked = remote::tell(lines, node, self.setup.history, self.report());
             if let Some(Ok(report)) = self.within(2 * self.setup.patience(), asked).await {
                 self.hear(report, None);
             }

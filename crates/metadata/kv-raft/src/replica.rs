@@ -32,6 +32,7 @@ use super::machine::{self, Cause, Failure, Machine, MachineHandle, MachineOption
 use super::network::Network;
 use super::options::{Place, RaftOptions};
 use super::reads::LATE;
+use super::remote::KeptLines;
 use super::round_trips::RoundTrips;
 use super::transport::{Proposed, Transport};
 use super::types::{Payload, TypeConfig};
@@ -55,6 +56,8 @@ pub(super) struct Setup {
     pub(super) runtime: Runtime,
     pub(super) options: RaftOptions,
     pub(super) transport: Arc<dyn Transport>,
+    /// `None` if all replicas are in this process.
+    pub(super) lines: Option<Arc<KeptLines>>,
     pub(super) fence: Arc<Fence>,
     pub(super) round_trips: Arc<RoundTrips>,
 }
@@ -664,8 +667,9 @@ mod tests {
         };
         let mut options = RaftOptions::new("c", vec![place.clone()], 1);
         options.volatile = Some(Volatile::default());
-        let paths = Paths::new(&options, HistoryId::from_u64(1).expect("is one"));
-        let built = build(options, Runtime::simulated(1), paths);
+        let runtime = Runtime::simulated(1);
+        let paths = Paths::new(&options, HistoryId::from_u64(1).expect("is one"), &runtime);
+        let built = build(options, runtime, paths);
         let shared = built.expect("is built");
         let identity = make(&shared.setup, &place).expect("is made");
         let (files, machine) = open_files(&shared.setup, &place, &identity)?;

@@ -377,7 +377,7 @@ impl Supervisor {
                 Err(_) => self.asked.clear(),
             }
         }
-        let Some(peers) = self.shared.setup.options.peers.clone() else { return };
+        let Some(lines) = self.shared.setup.lines.clone() else { return };
         *self.shared.spots.lock() = self.spots(now);
         let (own, sites) = (self.places(), self.shared.placement.lock().sites.clone());
         let membership = self.shared.membership();
@@ -395,11 +395,13 @@ impl Supervisor {
         let make = std::mem::take(&mut self.ordered).into_iter().collect();
         let report = Report { make, ..self.shared.report() };
         for node in nodes.difference(&self.asked.clone()).copied() {
-            let (peers, shared, report) = (peers.clone(), self.shared.clone(), report.clone());
+            let lines = lines.clone();
+            let shared = self.shared.clone();
+            let report = report.clone();
             self.asked.insert(node);
             let now = shared.setup.runtime.clock.monotonic();
             self.asking.spawn(async move {
-                let asked = remote::tell(&*peers, node, shared.setup.history, report);
+                let asked = remote::tell(&lines, node, shared.setup.history, report);
                 match shared.within(ASK_PATIENCE, asked).await {
                     Some(Ok(report)) => shared.hear(report, Some(now)),
                     Some(Err(why)) => {

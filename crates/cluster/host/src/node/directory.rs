@@ -259,13 +259,18 @@ impl Lines {
 #[async_trait::async_trait]
 impl Peers for Lines {
     async fn open(&self, node: NodeId) -> Result<Box<dyn Line>, String> {
+        let address = self.directory.known().address(node).cloned();
         let link = self.directory.link(node, self.service)?;
         let call = match link.open().await {
             // A connection that broke is noticed by the call that comes next.
             Err(LinkError::Unreached(_)) => link.open().await,
             opened => opened,
         };
-        Ok(Box::new(OverCall(call.map_err(|error| error.to_string())?)))
+        let call = call.map_err(|error| error.to_string())?;
+        let directory = self.directory.clone();
+        // A banned node has no address.
+        let is_current = move || directory.known().address(node) == address.as_ref();
+        Ok(Box::new(CheckedLine::new(call, is_current)))
     }
 }
 
@@ -281,6 +286,41 @@ impl Line for OverCall {
 
     async fn receive(&mut self) -> Result<Option<Bytes>, String> {
         self.0.receive().await.map_err(|error| error.to_string())
+    }
+}
+
+/// A line that checks its peer with each message, because it may stay open longer than the peer is a member.
+pub(crate) struct CheckedLine<F> {
+    line: OverCall,
+    is_peer_valid: F,
+}
+
+impl<F: Fn() -> bool> CheckedLine<F> {
+    pub(crate) fn new(call: Box<dyn Call>, is_peer_valid: F) -> Self {
+        Self { line: OverCall(call), is_peer_valid }
+    }
+
+    fn check(&self) -> Result<(), String> {
+        match (self.is_peer_valid)() {
+            true => Ok(()),
+            false => Err("the other machine has left the cluster, or has moved".to_owned()),
+        }
+    }
+}
+
+#[async_trait::async_trait]
+impl<F: Fn() -> bool + Send> Line for CheckedLine<F> {
+    async fn send(&mut self, message: Bytes) -> Result<(), String> {
+        self.check()?;
+        self.line.send(message).await
+    }
+
+    async fn receive(&mut self) -> Result<Option<Bytes>, String> {
+        self.check()?;
+        let message = self.line.receive().await?;
+        // The wait may have been long.
+        self.check()?;
+        Ok(message)
     }
 }
 

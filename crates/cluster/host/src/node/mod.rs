@@ -217,7 +217,11 @@ impl Node {
     /// From here on other replicas reach these. So do all machines, unless these may be an old copy: then
     /// [`Self::compare_with_peers`] must come first.
     pub fn host(&self, raft: &Arc<Raft>) {
-        self.services.replicas.set(Arc::new(ForReplicas(raft.clone())));
+        self.services.replicas.set(Arc::new(ForReplicas {
+            raft: raft.clone(),
+            directory: self.directory.clone(),
+            closing: self.services.closing.subscribe(),
+        }));
         self.history.get_or_init(|| raft.history());
         if !raft.may_be_old_copy() {
             self.serve_records(raft);
@@ -363,6 +367,7 @@ impl Node {
             hearing.abort();
         }
         if let Some(listener) = self.listener.lock().await.take() {
+            self.services.closing.send_replace(true);
             listener.close(CLOSE).await;
         }
     }

@@ -5,9 +5,10 @@ use std::sync::{Arc, OnceLock};
 
 use kv_raft::Raft;
 use net::{Answer, Call, Join, ServeLimits, Server, Service};
+use tokio::sync::watch;
 use types::NodeId;
 
-use super::directory::{Directory, OverCall};
+use super::directory::{CheckedLine, Directory, OverCall};
 
 /// Answers once there is somebody who does, and hangs up until then.
 #[derive(Default)]
@@ -59,6 +60,8 @@ pub(crate) struct Services {
     pub(crate) gossip: Arc<Later>,
     pub(crate) restores: Arc<Later>,
     pub join: Arc<JoinLater>,
+    /// Set when the listener closes, which would otherwise wait for the lines that other replicas keep open.
+    pub(crate) closing: watch::Sender<bool>,
 }
 
 impl Services {
@@ -77,12 +80,23 @@ impl Services {
 }
 
 /// Answers other replicas.
-pub(crate) struct ForReplicas(pub Arc<Raft>);
+pub(crate) struct ForReplicas {
+    pub(crate) raft: Arc<Raft>,
+    pub(crate) directory: Arc<Directory>,
+    pub(crate) closing: watch::Receiver<bool>,
+}
 
 #[async_trait::async_trait]
 impl Answer for ForReplicas {
-    async fn answer(&self, _: NodeId, call: Box<dyn Call>) {
-        self.0.answer(Box::new(OverCall(call))).await;
+    async fn answer(&self, peer: NodeId, call: Box<dyn Call>) {
+        let directory = self.directory.clone();
+        let line = CheckedLine::new(call, move || directory.admits(peer));
+        let mut closing = self.closing.clone();
+        let closing = async move {
+            // An error means that the node is gone.
+            let _ = runtime::until(&mut closing, |is_closing| *is_closing).await;
+        };
+        self.raft.answer(Box::new(line), closing).await;
     }
 }
 

@@ -24,6 +24,7 @@
 //!  7 report      see `report.rs`
 //!  8 hashes      count, each: prefix: bytes, records (8), hash (8)
 //!  9 witnessed   witnesses
+//! invitation  an empty text after the first answer of a line; see `kept.rs`
 //! witnesses term (8), leader (16), count, replicas (16 each)
 //! vote      term (8), replica (16), committed (1)
 //! ```

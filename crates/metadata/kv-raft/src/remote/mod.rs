@@ -1,7 +1,8 @@
 //! Replicas of other processes: the same questions and answers, as messages over lines that somebody else lays.
 //!
-//! A line is laid for each question, and dropped with its asker. Not here: what the texts say (`message.rs`).
+//! Not here: what the texts say (`message.rs`), and how long a line stays open (`kept.rs`).
 
+mod kept;
 mod message;
 mod report;
 #[cfg(test)]
@@ -11,7 +12,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kv::line::{Line, Peers, hear, say};
+use kv::line::{Line, hear, say};
 use tokio::sync::mpsc;
 use types::NodeId;
 
@@ -22,6 +23,8 @@ use super::transport::{
 };
 use super::types::Vote;
 use message::{Answer, Asked, Question, What};
+
+pub(super) use kept::KeptLines;
 
 /// Longest question: what a leader sends at once, with an entry that exceeds it.
 const QUESTION_MAX_BYTES: usize = 80 << 20;
@@ -35,20 +38,20 @@ async fn hear_answer(line: &mut dyn Line) -> Result<Answer, String> {
     Answer::decode(text.ok_or_else(|| "the other end hung up without an answer".to_owned())?)
 }
 
-/// Reaches the replicas of this process, and those of others through [`Peers`].
+/// Reaches the replicas of this process, and those of others over lines.
 pub(super) struct Remote {
     local: Arc<LocalTransport>,
-    peers: Arc<dyn Peers>,
+    lines: Arc<KeptLines>,
     history: HistoryId,
 }
 
 impl Remote {
     pub(super) fn new(
         local: Arc<LocalTransport>,
-        peers: Arc<dyn Peers>,
+        lines: Arc<KeptLines>,
         history: HistoryId,
     ) -> Self {
-        Self { local, peers, history }
+        Self { local, lines, history }
     }
 
     fn question(&self, from: Option<ReplicaId>, to: ReplicaId, ask: What) -> Bytes {
@@ -61,14 +64,12 @@ impl Remote {
 /// # Errors
 /// When it does not answer, or does not understand.
 pub(super) async fn tell(
-    peers: &dyn Peers,
+    lines: &Arc<KeptLines>,
     node: NodeId,
     history: HistoryId,
     report: Report,
 ) -> Result<Report, String> {
-    let mut line = peers.open(node).await?;
-    say(&mut *line, Question { history, what: Asked::Report(report) }.encode()).await?;
-    match hear_answer(&mut *line).await? {
+    match lines.ask(node, Question { history, what: Asked::Report(report) }.encode()).await? {
         Answer::Report(report) => Ok(report),
         Answer::None(why) => Err(why),
         _ => Err(mismatched().0),
@@ -91,12 +92,7 @@ impl Transport for Remote {
             return self.local.ask(from, (to, node), ask).await;
         }
         let question = self.question(from, to, What::Ask(ask));
-        let exchange = async {
-            let mut line = self.peers.open(node.node).await?;
-            say(&mut *line, question).await?;
-            hear_answer(&mut *line).await
-        };
-        match exchange.await.map_err(Unreached)? {
+        match self.lines.ask(node.node, question).await.map_err(Unreached)? {
             Answer::Told(told) => Ok(told),
             Answer::None(why) => Err(Unreached(why)),
             Answer::Installed(_) | Answer::Report(_) => Err(mismatched()),
@@ -115,7 +111,7 @@ impl Transport for Remote {
         }
         let question = self.question(Some(from), to, What::Snapshot(vote, meta));
         let exchange = async {
-            let mut line = self.peers.open(node.node).await?;
+            let mut line = self.lines.lay(node.node).await?;
             say(&mut *line, question).await?;
             while let Some(chunk) = chunks.recv().await {
                 let chunk = chunk.map_err(|error| error.to_string())?;
@@ -138,27 +134,48 @@ fn mismatched() -> Unreached {
     Unreached("a metadata replica answered something else".to_owned())
 }
 
-/// Answers the question that comes over a line, for the replicas of this process. What another one tells of itself is
-/// `swapped` for what there is to tell of this one.
+/// Answers the questions that come over a line, for the replicas of this process. What another one tells of itself is
+/// `swapped` for what there is to tell of this one. After `closing`, no further question is awaited.
 pub(super) async fn answer(
     local: &LocalTransport,
     history: HistoryId,
-    swapped: impl FnOnce(Report) -> Report + Send,
+    swapped: impl Fn(Report) -> Report + Send,
     line: &mut dyn Line,
+    closing: impl Future<Output = ()> + Send,
 ) -> Result<(), String> {
-    let Some(text) = hear(line, QUESTION_MAX_BYTES).await? else { return Ok(()) };
-    let answer = match Question::decode(text) {
-        Ok(question) if question.history != history => {
-            Err(Unreached(format!("metadata is of history {history} here")))
+    let mut closing = std::pin::pin!(closing);
+    let mut has_invited = false;
+    let mut next = hear(line, QUESTION_MAX_BYTES).await?;
+    while let Some(text) = next {
+        let mut carries_snapshot = false;
+        let answer = match Question::decode(text) {
+            Ok(question) if question.history != history => {
+                Err(Unreached(format!("metadata is of history {history} here")))
+            }
+            Ok(Question { what: Asked::Report(report), .. }) => Ok(Answer::Report(swapped(report))),
+            Ok(Question { what: Asked::Replica { from, to, ask }, .. }) => {
+                carries_snapshot = matches!(ask, What::Snapshot(..));
+                reply(local, line, from, to, ask).await
+            }
+            Err(why) => Err(Unreached(why)),
+        };
+        // The chunks of a snapshot may still follow a refusal, and must not be taken for questions.
+        let is_last = carries_snapshot || answer.is_err();
+        let answer = answer.unwrap_or_else(|Unreached(why)| Answer::None(why));
+        say(line, answer.encode()).await?;
+        if is_last {
+            break;
         }
-        Ok(Question { what: Asked::Report(report), .. }) => Ok(Answer::Report(swapped(report))),
-        Ok(Question { what: Asked::Replica { from, to, ask }, .. }) => {
-            reply(local, line, from, to, ask).await
+        if !std::mem::replace(&mut has_invited, true) {
+            kept::invite(line).await?;
         }
-        Err(why) => Err(Unreached(why)),
-    };
-    let answer = answer.unwrap_or_else(|Unreached(why)| Answer::None(why));
-    say(line, answer.encode()).await
+        next = tokio::select! {
+            biased;
+            () = &mut closing => None,
+            next = hear(line, QUESTION_MAX_BYTES) => next?,
+        };
+    }
+    Ok(())
 }
 
 async fn reply(

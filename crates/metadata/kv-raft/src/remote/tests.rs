@@ -1,7 +1,11 @@
 //! Calls of one replica to another over a line: what each answer, and each silence, means to the one who asked.
 
-use kv::line::{MESSAGE_MAX_BYTES, Wire};
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use kv::line::{MESSAGE_MAX_BYTES, Peers, Wire};
 use parking_lot::Mutex;
+use runtime::SimClock;
+use tokio::sync::Notify;
 use types::{DriveId, NodeId};
 
 use super::super::transport::{Answering, ReadIndex};
@@ -56,16 +60,90 @@ impl Answering for Taker {
 }
 
 /// Leads to one replica, whatever the node.
-struct To(Arc<LocalTransport>);
+#[derive(Default)]
+struct To {
+    local: Arc<LocalTransport>,
+    /// Hangs up after one answer, as version 0.4 does.
+    is_former_release: bool,
+    laid: AtomicUsize,
+    closing: Arc<Notify>,
+}
 
 #[async_trait::async_trait]
 impl Peers for To {
     async fn open(&self, _: NodeId) -> Result<Box<dyn Line>, String> {
+        self.laid.fetch_add(1, Ordering::SeqCst);
         let (near, mut far) = Wire::pair();
-        let local = self.0.clone();
-        tokio::spawn(async move { answer(&local, history(), |report| report, &mut far).await });
+        let local = self.local.clone();
+        let closing = self.closing.clone().notified_owned();
+        let is_former_release = self.is_former_release;
+        tokio::spawn(async move {
+            if is_former_release {
+                hear(&mut far, QUESTION_MAX_BYTES).await?;
+                let told = Answer::Told(Told::ReadIndex(ReadIndex::At(5)));
+                return say(&mut far, told.encode()).await;
+            }
+            answer(&local, history(), |report| report, &mut far, closing).await
+        });
         Ok(Box::new(near))
     }
+}
+
+/// An asker, and the replica 2 that it reaches.
+struct Conversation {
+    remote: Remote,
+    far: Arc<To>,
+    clock: Arc<SimClock>,
+    _replica: Arc<dyn Answering>,
+}
+
+impl Conversation {
+    fn new(far: To, replica: Arc<dyn Answering>) -> Self {
+        far.local.add(id(2), &replica);
+        let far = Arc::new(far);
+        let clock = Arc::new(SimClock::default());
+        let lines = KeptLines::new(far.clone(), clock.clone());
+        let remote = Remote::new(Arc::default(), lines, history());
+        Self { remote, far, clock, _replica: replica }
+    }
+
+    /// Asks three questions, and returns the number of lines that were ever laid.
+    async fn ask_thrice(&self) -> usize {
+        for _ in 0..3 {
+            let node = ReplicaNode::default();
+            let asked = self.remote.ask(None, (id(2), &node), Ask::ReadIndex).await;
+            assert!(matches!(asked, Ok(Told::ReadIndex(ReadIndex::At(5)))));
+            settle().await;
+        }
+        self.far.laid.load(Ordering::SeqCst)
+    }
+}
+
+/// Lets the other tasks of this thread run until they wait.
+async fn settle() {
+    for _ in 0..10 {
+        tokio::task::yield_now().await;
+    }
+}
+
+#[tokio::test]
+async fn a_line_carries_questions_until_it_expires_or_its_other_end_closes() {
+    let talk = Conversation::new(To::default(), Arc::new(Taker::default()));
+    assert_eq!(talk.ask_thrice().await, 1);
+    talk.clock.advance(kept::LINE_LIFE);
+    assert_eq!(talk.ask_thrice().await, 2);
+    talk.far.closing.notify_waiters();
+    settle().await;
+    assert_eq!(talk.ask_thrice().await, 3, "no question is lost on the line that has ended");
+    let refused = talk.remote.ask(None, (id(3), &ReplicaNode::default()), Ask::ReadIndex).await;
+    assert!(matches!(refused, Err(Unreached(why)) if why.contains("not open")));
+    assert_eq!(talk.ask_thrice().await, 4);
+}
+
+#[tokio::test]
+async fn each_question_to_the_former_release_gets_a_new_line() {
+    let far = To { is_former_release: true, ..To::default() };
+    assert_eq!(Conversation::new(far, Arc::new(Taker::default())).ask_thrice().await, 3);
 }
 
 /// Sends chunks to a replica that takes so many, and gives what comes of it and what it got.
@@ -74,14 +152,12 @@ async fn sent(
     most: usize,
 ) -> (Result<Vote, Unreached>, Vec<Bytes>) {
     let taker = Arc::new(Taker { most, ..Taker::default() });
-    let far = Arc::new(LocalTransport::default());
-    let answering: Arc<dyn Answering> = taker.clone();
-    far.add(id(2), &answering);
+    let talk = Conversation::new(To::default(), taker.clone());
+    let remote = &talk.remote;
     let stranger = HistoryId::from_u64(8).expect("is one");
-    let stranger = Remote::new(Arc::default(), Arc::new(To(far.clone())), stranger);
+    let stranger = Remote::new(Arc::default(), remote.lines.clone(), stranger);
     let asked = stranger.ask(None, (id(2), &ReplicaNode::default()), Ask::ReadIndex).await;
     assert!(matches!(asked, Err(Unreached(why)) if why.contains("history")));
-    let remote = Remote::new(Arc::default(), Arc::new(To(far)), history());
     let (sender, receiver) = mpsc::channel(1);
     tokio::spawn(async move {
         for chunk in chunks {

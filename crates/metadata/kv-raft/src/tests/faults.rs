@@ -210,7 +210,8 @@ async fn a_read_moves_on_when_its_leader_is_replaced() {
     for place in &bed.options.places {
         let mut options = bed.options.clone();
         (options.places, options.supervises) = (vec![place.clone()], false);
-        let paths = Paths { local: paths.local.clone(), transport: paths.transport.clone() };
+        let paths =
+            Paths { local: paths.local.clone(), transport: paths.transport.clone(), lines: None };
         let node = build(options, Runtime::real(), paths).expect("is built");
         stores.push(Raft::open_in(node).await.expect("opens"));
     }

@@ -45,7 +45,7 @@ impl Faulty {
     pub(super) fn paths(seed: u64) -> (Paths, Arc<Self>) {
         let local = Arc::new(LocalTransport::default());
         let faults = Self::new(local.clone(), seed);
-        (Paths { local, transport: faults.clone() }, faults)
+        (Paths { local, transport: faults.clone(), lines: None }, faults)
     }
 
     pub(super) fn set(&self, rates: Rates) {

@@ -89,7 +89,7 @@ async fn a_new_replica_catches_up_with_one_snapshot_while_much_is_written() {
         arrived: arrived.clone(),
         commits_per_chunk: 3 * ENTRIES / CHUNKS,
     };
-    let paths = Paths { local, transport: Arc::new(slow) };
+    let paths = Paths { local, transport: Arc::new(slow), lines: None };
     let built = build(bed.options.clone(), Runtime::real(), paths).expect("is built");
     let store = Raft::create_in(built).await.expect("is made");
     let mut import = store.import().await.expect("begins");

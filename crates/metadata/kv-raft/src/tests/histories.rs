@@ -57,15 +57,15 @@ impl Nodes {
         let first = bed.create().await;
         close(&first).await;
         // Nobody is near: all that they say to each other goes over wires.
-        let remote =
-            Remote::new(Arc::new(LocalTransport::default()), wires.clone(), first.history());
+        let lines = KeptLines::new(wires.clone(), Runtime::real().clock);
+        let remote = Remote::new(Arc::new(LocalTransport::default()), lines, first.history());
         let faults = Faulty::new(Arc::new(remote), seed);
         let mut stores = Vec::new();
         for place in &bed.options.places {
             let mut options = bed.options.clone();
             options.places = vec![place.clone()];
             options.supervises = false;
-            let paths = Paths { local: Arc::default(), transport: faults.clone() };
+            let paths = Paths { local: Arc::default(), transport: faults.clone(), lines: None };
             let node = build(options, Runtime::real(), paths).expect("is built");
             let store = Raft::open_in(node).await.expect("opens");
             wires.lead_to(place.node, &store);

@@ -64,7 +64,7 @@ impl Peers for Wires {
         tokio::spawn(async move {
             let hung_up = far.hung_up();
             tokio::select! {
-                () = store.answer(Box::new(Delayed { wire: far, delay })) => {}
+                () = store.answer(Box::new(Delayed { wire: far, delay }), std::future::pending()) => {}
                 () = hung_up => {}
             }
         });
