@@ -98,7 +98,6 @@ use kv::{
     Batch, Direction, Import, Key, KeyRange, Kv, KvError, KvStatus, Outcome, Page, ReadFloor,
     Reader, SessionInfo, Versioned, Watcher, engine,
 };
-use openraft::async_runtime::watch::WatchReceiver as _;
 use parking_lot::{Mutex, RwLock};
 use runtime::{Clock, Runtime};
 use tokio::sync::{Notify, watch};
@@ -465,8 +464,9 @@ async fn elect(replicas: &[Arc<Replica>]) -> Result<(), KvError> {
     let mut voters: Vec<&Arc<Replica>> = Vec::new();
     let mut most = 0;
     for replica in replicas {
-        let metrics = replica.library.server_metrics();
-        let membership = metrics.borrow_watched().membership_config.clone();
+        // The library's metrics are empty until its task has run.
+        let stored = replica.library.with_raft_state(|it| it.membership_state.effective().clone());
+        let Ok(membership) = stored.await else { continue };
         most = most.max(membership.voter_ids().count());
         voters.extend(membership.voter_ids().any(|id| id == replica.id).then_some(replica));
     }
