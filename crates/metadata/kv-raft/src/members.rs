@@ -291,17 +291,29 @@ impl Plan<'_> {
 
     /// A learner that has caught up votes: in place of one whose drive leaves, or beside the others.
     fn promote(&self) -> Option<Step> {
-        let ready =
-            self.coming().find(|id| self.now.caught_up.contains(id) && self.now.up.contains(id))?;
+        let is_ready = |id: &ReplicaId| self.now.caught_up.contains(id) && self.now.up.contains(id);
+        let ready: Vec<ReplicaId> = self.coming().filter(is_ready).collect();
+        let first = *ready.first()?;
         if let Some(&leaving) = self.leaving().first() {
-            return self.vote_without(leaving, Some(ready));
+            return self.vote_without(leaving, Some(first));
         }
-        if self.now.voters.len() < self.now.target() {
-            let mut voters = self.now.voters.clone();
-            voters.insert(ready);
-            return Some(Step::SetVoters(voters));
+        if self.now.voters.len() >= self.now.target() {
+            return None;
         }
-        None
+        let mut voters = self.now.voters.clone();
+        voters.extend(ready.get(..self.promotions_at_once())?);
+        Some(Step::SetVoters(voters))
+    }
+
+    /// Four voters survive no loss that three of them do not, and fail in some that three survive. So three become five in
+    /// one step. One is promoted alone only if no second can come, and the majority does not depend on it.
+    fn promotions_at_once(&self) -> usize {
+        let voters = self.now.voters.len();
+        let skips_even =
+            voters >= 3 && !voters.is_multiple_of(2) && voters + 2 <= self.now.target();
+        let can_second_come = voters + 2 <= self.placed.len();
+        let are_all_up = self.now.voters.is_subset(&self.now.up);
+        if skips_even && (can_second_come || !are_all_up) { 2 } else { 1 }
     }
 
     /// As many follow as voters are missing.
@@ -556,6 +568,28 @@ mod tests {
         world.picture.wanted = 1;
         world.settle();
         assert_eq!(world.voting_drives(), [1]);
+    }
+
+    #[test]
+    fn three_voters_become_four_only_if_no_fifth_can_come_and_all_are_up() {
+        let sizes_with = |empty: &[u64], is_one_down: bool| {
+            let mut world = World::new(3, 5);
+            world.picture.sites = sites(1..=5);
+            world.picture.empty.extend(empty.iter().copied().map(DriveId::new));
+            if is_one_down {
+                world.picture.up.remove(&id(3, 1));
+            }
+            world.settle();
+            let size = |step: &Step| match step {
+                Step::SetVoters(voters) => Some(voters.len()),
+                _ => None,
+            };
+            world.steps.iter().filter_map(size).collect::<Vec<_>>()
+        };
+        assert_eq!(sizes_with(&[4, 5], false), [5]);
+        assert_eq!(sizes_with(&[4, 5], true), [5]);
+        assert_eq!(sizes_with(&[4], false), [4]);
+        assert!(sizes_with(&[4], true).is_empty());
     }
 
     #[test]
