@@ -727,7 +727,12 @@ impl Kv for Raft {
         if self.shared.is_closed() {
             return Err(closed());
         }
-        Ok(status::status(&self.shared))
+        let status = status::status(&self.shared);
+        // A replica that has no entries yet knows no members. Its empty list would pass for that of a single store.
+        if status.members.is_empty() {
+            return Err(unavailable("no metadata replica of this process knows the members yet"));
+        }
+        Ok(status)
     }
 
     async fn close(&self, deadline: Duration) -> Result<(), KvError> {

@@ -349,7 +349,9 @@ impl ServerHealth {
                     shards: self.kv.shards(),
                     ..known
                 };
-                report.available = is_now && report.has_majority();
+                // A machine of release 0.4 also answers from a replica that knows no members yet.
+                let is_blank = status.engine == "raft" && status.members.is_empty();
+                report.available = is_now && !is_blank && report.has_majority();
                 (report, status.commits, status.syncs)
             }
             Some(Err(why)) if known.is_outside => {

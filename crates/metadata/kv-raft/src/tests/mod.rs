@@ -184,7 +184,7 @@ async fn until(what: &str, mut done: impl AsyncFnMut() -> bool) {
 /// Waits until so many vote, all of them up, and nothing is about to change.
 async fn settled(store: &Raft, voters: usize) {
     until("the replicas settle", async || {
-        let status = store.status().await.expect("answers");
+        let Ok(status) = store.status().await else { return false };
         let up = |member: &MemberStatus| {
             matches!(member.state, MemberState::Leader | MemberState::Follower)
         };

@@ -80,6 +80,8 @@ async fn replicas_come_to_those_that_join_and_outlive_the_first_one() {
     let mut machines = Machines::begin(3).await;
     must(&machines.stores[0], 1, put("/a", b"1")).await;
     assert!(!machines.stores[2].answers());
+    let blank = machines.stores[2].status().await;
+    assert!(matches!(blank, Err(KvError::Unavailable(_))), "it knows no members: {blank:?}");
     machines.want(&[0, 1, 2], 3);
     machines.reach(0, &[0, 1, 2]).await;
     must(&machines.stores[1], 2, put("/b", b"2")).await;
