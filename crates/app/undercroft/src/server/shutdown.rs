@@ -40,6 +40,9 @@ pub(super) async fn until_asked(
         true => start.service.status("Cut off from the other machines: starting again"),
         false => start.service.stopping(),
     }
+    if let Some(node) = start.node {
+        node.announce_stop();
+    }
     start.cluster.hand_over().await;
     // Nobody listens only when both have ended already.
     let _ = stop.send(true);

@@ -49,9 +49,19 @@ impl Report {
         failing.map(|(id, _)| *id)
     }
 
-    /// One sentence for each machine that lacks a line or the metadata.
+    /// The machines that still answer, but are about to end.
+    pub(super) fn stopping_machines(&self) -> BTreeSet<NodeId> {
+        let answering = self.machines.iter().flat_map(|machines| &machines.answering);
+        let stopping = answering.filter(|(_, it)| it.as_ref().is_some_and(|it| it.is_stopping));
+        stopping.map(|(id, _)| *id).collect()
+    }
+
+    /// One sentence for each machine that lacks a line or the metadata, or is stopping.
     pub(super) fn line_problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
+        for machine in self.stopping_machines() {
+            problems.push(format!("machine {machine} is stopping, and counts as lost"));
+        }
         for (from, cut) in self.cut_lines().into_iter().filter(|(_, cut)| !cut.is_empty()) {
             let names: Vec<String> = cut.iter().map(|to| format!("machine {to}")).collect();
             problems.push(format!(

@@ -175,6 +175,7 @@ impl Report {
         self.judge_keyring(loss, &mut outlook);
         let cut_lines = self.cut_lines();
         let remains = |machine: NodeId| Some(machine) != loss.machine;
+        let stopping = self.stopping_machines();
         let this = self.machines.as_ref().and_then(|machines| machines.this);
         if this.is_none_or(remains) {
             let cut = this.and_then(|this| cut_lines.get(&this));
@@ -186,7 +187,7 @@ impl Report {
 
         // The drives that each remaining machine would lack. Without a cut line, all machines lack the same.
         let is_silent = |id| self.machines.is_some() && !cut_lines.contains_key(&id);
-        let gone = &loss.drives | &self.drives_of(is_silent);
+        let gone = &loss.drives | &self.drives_of(|id| is_silent(id) || stopping.contains(&id));
         let remaining = || cut_lines.iter().filter(|(from, _)| remains(**from));
         let views = remaining().map(|(_, cut)| &gone | &self.drives_of(|id| cut.contains(&id)));
         let views: BTreeSet<BTreeSet<DriveId>> = views.chain([gone.clone()]).collect();
@@ -474,7 +475,9 @@ mod tests {
         machines(&mut silent).answering.remove(&NodeId::new(1));
         let mut leaderless = spread(3, 1);
         connectivity(&mut leaderless, 1).reads_metadata = false;
-        for report in [unproven, silent, leaderless] {
+        let mut stopping = spread(3, 1);
+        connectivity(&mut stopping, 1).is_stopping = true;
+        for report in [unproven, silent, leaderless, stopping] {
             assert_eq!(told(&report), [0, 0, 0]);
             assert_eq!([1, 3].map(|id| reasons(&report, id).is_empty()), [true, false]);
         }

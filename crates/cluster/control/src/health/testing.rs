@@ -50,6 +50,7 @@ pub(super) fn cluster(machines: u64, each: u64) -> Report {
         drives: layout.drives.iter().filter(|it| it.node == id).map(drive).collect(),
     };
     let connectivity = Connectivity {
+        is_stopping: false,
         reached: layout.nodes().into_iter().collect(),
         reads_metadata: true,
         ..Connectivity::default()

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::PoisonError;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use net::PeerReach;
@@ -23,6 +24,9 @@ pub struct Connectivity {
     pub missed: BTreeSet<NodeId>,
     /// Whether a linearizable read has succeeded in the last seconds.
     pub reads_metadata: bool,
+    /// Whether it only finishes the requests that are under way, and then ends.
+    #[serde(default)]
+    pub is_stopping: bool,
 }
 
 impl Node {
@@ -30,7 +34,13 @@ impl Node {
     pub fn connectivity(&self) -> Connectivity {
         let gossip = self.gossip.lock().unwrap_or_else(PoisonError::into_inner).upgrade();
         let PeerReach { reached, missed } = gossip.map(|it| it.reach()).unwrap_or_default();
-        Connectivity { reached, missed, reads_metadata: self.reads_metadata() }
+        let is_stopping = self.is_stopping.load(Ordering::Relaxed);
+        Connectivity { reached, missed, reads_metadata: self.reads_metadata(), is_stopping }
+    }
+
+    /// From here on, the health of the other machines counts this one as lost.
+    pub fn announce_stop(&self) {
+        self.is_stopping.store(true, Ordering::Relaxed);
     }
 
     /// See [`Connectivity::reads_metadata`].

@@ -19,7 +19,7 @@ mod upkeep_lease;
 mod worker_status;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
@@ -122,6 +122,7 @@ pub struct Node {
     gossip: Mutex<Weak<Gossip>>,
     /// On the monotonic clock.
     metadata_read_at: Mutex<Option<Duration>>,
+    is_stopping: AtomicBool,
     /// Unset with an outside database.
     history: OnceLock<HistoryId>,
     followed_revision: AtomicU64,
@@ -152,6 +153,7 @@ impl Node {
             facts: Mutex::new(None),
             directory,
             services: Services::default(),
+            is_stopping: AtomicBool::new(false),
             listener: tokio::sync::Mutex::new(None),
             client: OnceLock::new(),
             hearing: Mutex::new(None),
