@@ -15,7 +15,7 @@ use crate::cli::ProgramFiles;
 use crate::clients::{ClientState, Clients, LARGE_BYTES, Served};
 use crate::http::{Request, Slowness};
 use crate::operator::Operator;
-use crate::site::{CommandOutput, Site};
+use crate::site::{CommandOutput, Server, Site, StopKind};
 use crate::timeline::Timeline;
 use crate::weather::{Weather, listed};
 use crate::{Checked, Finding, plan, service};
@@ -104,7 +104,7 @@ async fn play(site: &Rc<Site>) -> Checked {
 }
 
 async fn suffer_and_recover(
-    site: &Site,
+    site: &Rc<Site>,
     clients: &Clients,
     weather: &Weather,
     operator: &Operator<'_>,
@@ -225,8 +225,18 @@ async fn heal(site: &Site, operator: &Operator<'_>) -> Checked {
     Ok(())
 }
 
+async fn restart_all(site: &Rc<Site>) {
+    site.timeline.step("all machines restart");
+    let restart = async |server: Rc<Server>| {
+        let outage = server.stop(site, StopKind::Terminate);
+        server.stopped(site).await;
+        server.end_outage(site, outage);
+    };
+    join_all(site.servers().into_iter().map(restart)).await;
+}
+
 /// Deletes all objects, often during the download of one, and looks at the disks.
-async fn collect(site: &Site, clients: &Clients, operator: &Operator<'_>) -> Checked {
+async fn collect(site: &Rc<Site>, clients: &Clients, operator: &Operator<'_>) -> Checked {
     const CHECK: &str = "the space of deleted objects returns";
     /// The heads of segments, and the records of deletions.
     const REST_BYTES_PER_DRIVE: u64 = 512 << 10;
@@ -270,6 +280,11 @@ async fn collect(site: &Site, clients: &Clients, operator: &Operator<'_>) -> Che
         Ok(())
     };
 
+    if site.had_rollback.get() {
+        // The shards that a snapshot brought back stay while their writers run; see docs/operate/health.md.
+        restart_all(site).await;
+        heal(site, operator).await?;
+    }
     operator.remove_holds().await?;
     // The former release cannot pin single objects.
     let Some(key) =

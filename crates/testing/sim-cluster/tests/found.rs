@@ -91,3 +91,13 @@ fn a_replica_that_was_set_aside_is_replaced() {
 fn a_start_without_its_disks_does_not_deny_a_lost_drive() {
     replay(34169);
 }
+
+#[test]
+fn a_replica_that_knows_no_members_permits_no_loss() {
+    replay(50063);
+}
+
+#[test]
+fn a_stopping_machine_does_not_become_the_fourth_voter() {
+    replay(50171);
+}

@@ -98,6 +98,7 @@ impl Operator<'_> {
         let kind = *self.dice.pick(kinds.iter().filter(|kind| count_of(kind) > 0))?;
         let count = count_of(kind);
         let permit = format!("{asked} says that {count} {kind} may be lost");
+        site.timeline.detail(format_args!("the health of {asked} is {health}"));
         if kind == "drives" && self.dice.happens(0.12) {
             let drive = self.dice.pick(site.drives())?;
             site.timeline.step(format_args!("{permit}: {drive} rots"));

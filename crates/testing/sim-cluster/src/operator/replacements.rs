@@ -27,6 +27,7 @@ impl Operator<'_> {
             }
             (3 | 4, Some(snapshot)) => {
                 site.world.restore_disk(drive.disk(), snapshot);
+                site.had_rollback.set(true);
                 "a drive returns in an earlier state"
             }
             (5, _) if self.rotten_drive().is_none() => {

@@ -57,6 +57,7 @@ impl Operator<'_> {
         for (disk, image) in images_of(server).into_iter().flatten() {
             site.world.restore_disk(disk, image);
         }
+        site.had_rollback.set(true);
         let fate = match leads_alone {
             true => "a machine returns in a state in which it may lead alone",
             false => "a machine returns in an earlier state",

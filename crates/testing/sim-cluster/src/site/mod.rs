@@ -28,6 +28,8 @@ pub(crate) struct Site {
     /// The machine of the clients, which no fault reaches.
     pub(crate) office: MachineId,
     pub(crate) had_wrong_clock: Cell<bool>,
+    /// Whether a disk has returned to a snapshot.
+    pub(crate) had_rollback: Cell<bool>,
     programs: ProgramFiles,
     /// All that have ever existed.
     servers: RefCell<Vec<Rc<Server>>>,
@@ -55,6 +57,7 @@ impl Site {
             timeline,
             office,
             had_wrong_clock,
+            had_rollback: Cell::new(false),
             programs,
             servers,
             findings,
