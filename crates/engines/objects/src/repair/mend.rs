@@ -167,7 +167,9 @@ impl Engine {
         }
         if let Err(error) = self.move_bytes(&mut rebuild, turns).await {
             tracing::warn!(blob = %job.id(), %error, "a blob could not be repaired now");
-            return Err(if error == ReadError::Corrupt { Mended::Lost } else { Mended::No });
+            // The read has not seen the shards of drives that are away, and they may make up for the damaged ones.
+            let is_lost = error == ReadError::Corrupt && !job.plan.awaits_drive;
+            return Err(if is_lost { Mended::Lost } else { Mended::No });
         }
         Ok((rebuild, RunningJob { job, damage, began, _mark: mark }))
     }

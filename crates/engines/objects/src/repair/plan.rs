@@ -45,6 +45,8 @@ pub(super) struct Plan {
     pub(super) readable: usize,
     /// Shards that are only on drives that are away.
     pub(super) away: usize,
+    /// Whether one of those drives is in the layout, so that its shard may return.
+    pub(super) awaits_drive: bool,
 }
 
 impl Plan {
@@ -99,6 +101,9 @@ pub(super) fn plan(blob: &BlobLocation, seen: &[(CopyPlace, Seen)], drives: &Dri
             plan.readable += 1;
         } else if has(&[Seen::Away], true) {
             plan.away += 1;
+            plan.awaits_drive |= copies.iter().any(|(place, seen)| {
+                *seen == Seen::Away && drives.layout.drive(place.drive).is_some()
+            });
         }
         let can_read = |seen: Seen| matches!(seen, Seen::Whole | Seen::Corrupt);
         let sources = copies.iter().filter(|(_, seen)| can_read(*seen));
@@ -246,6 +251,7 @@ mod tests {
             let found = plan(&blob, &seen, &Drives { layout: &layout, states: &states, out: &out });
             assert_eq!((found.make, found.wait), (make, wait));
             assert_eq!((found.readable, found.away), (4, 1));
+            assert!(found.awaits_drive, "a drive that is out may return, too");
         }
         // Without a spare drive there is nothing to be done either.
         states.insert(DriveId::new(5), DriveState::Full);
