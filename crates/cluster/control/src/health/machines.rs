@@ -59,7 +59,8 @@ impl Report {
     /// One sentence for each machine that lacks a line or the metadata, or is stopping.
     pub(super) fn line_problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
-        for machine in self.stopping_machines() {
+        let has_drives = |id: &NodeId| self.nodes.iter().any(|node| node.id == *id);
+        for machine in self.stopping_machines().into_iter().filter(has_drives) {
             problems.push(format!("machine {machine} is stopping, and counts as lost"));
         }
         for (from, cut) in self.cut_lines().into_iter().filter(|(_, cut)| !cut.is_empty()) {

@@ -235,12 +235,15 @@ impl Report {
         let Some(machines) = &self.machines else {
             return outlook.limit(Need::KeyringMachines, Some(on_one_machine(u32::MAX)));
         };
+        let stopping = self.stopping_machines();
+        let mut with_keyring = machines.with_keyring.clone();
+        with_keyring.retain(|id| !stopping.contains(id) || Some(*id) == loss.machine);
         // Any drive stands for its machine, which has the keyring whatever the state of that drive.
-        let holders = self.nodes.iter().filter(|node| machines.with_keyring.contains(&node.id));
+        let holders = self.nodes.iter().filter(|node| with_keyring.contains(&node.id));
         let holders = holders.filter(|node| Some(node.id) != loss.machine);
         let holders = holders.filter_map(|node| Some(node.drives.first()?.id));
         let margin = self.margin_of(1, holders.collect()).unwrap_or_default();
-        let is_last = machines.with_keyring.iter().map(|holder| Some(*holder)).eq([loss.machine]);
+        let is_last = with_keyring.iter().map(|holder| Some(*holder)).eq([loss.machine]);
         let margin = (!is_last).then_some(Tolerance { drives: u32::MAX, ..margin });
         outlook.limit(Need::KeyringMachines, margin);
     }
@@ -456,6 +459,15 @@ mod tests {
             assert!(reasons(&report, 3).contains(words), "{words}");
         }
         assert_eq!([1, 2].map(|end| reasons(&report, end)), ["", ""]);
+    }
+
+    #[test]
+    fn a_stopping_machine_does_not_count_as_a_holder_of_the_keyring() {
+        let mut report = spread(5, 3);
+        machines(&mut report).with_keyring = [1, 2].map(NodeId::new).into();
+        assert_eq!(reasons(&report, 2), "");
+        connectivity(&mut report, 1).is_stopping = true;
+        assert_eq!(reasons(&report, 2), Need::KeyringMachines.reason());
     }
 
     #[test]

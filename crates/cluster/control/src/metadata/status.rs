@@ -136,7 +136,13 @@ async fn of_open(
     cluster: String,
     running: bool,
 ) -> Result<MetadataStatus, MetadataError> {
-    let status = kv.status().await?;
+    let status = match kv.status().await {
+        Err(error @ kv::KvError::Unavailable(_)) => {
+            let error = Some(error.to_string());
+            return Ok(MetadataStatus { available: false, error, store: None });
+        }
+        status => status?,
+    };
     let shards = Vec::from_iter(kv.shards().into_iter().map(MetadataShard::from));
     let revision = match shards.iter().any(|shard| shard.trouble.is_some()) {
         true => Err(kv::KvError::Unavailable("a shard is away".to_owned())),
