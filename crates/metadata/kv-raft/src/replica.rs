@@ -106,6 +106,8 @@ pub(super) struct Replica {
     stalled: AtomicBool,
     /// Whether the last leader that could be compared has another history.
     is_contradicted: AtomicBool,
+    /// See [`Self::durably_committed`]. The library reports no progress of the log before its first append.
+    committed_at_open: Option<(u64, u64)>,
 }
 
 /// What was seen of a replica's directory at the last look.
@@ -214,6 +216,14 @@ fn open_machine(setup: &Setup, place: &Place) -> Result<Machine, KvError> {
         Some(volatile) => Machine::memory(&volatile.place(&place.dir), &setup.runtime, options),
         None => Machine::open_fjall(place.disk.clone(), &place.dir, &setup.runtime, options),
     }
+}
+
+/// The last applied entry that a log has when it opens, and the term since which it has it at the latest.
+fn committed_in(log: &Log, machine: &MachineHandle) -> Option<(u64, u64)> {
+    let state = log.state();
+    let last = state.last?;
+    let voted = state.vote.map_or(0, |vote| vote.term);
+    Some((machine.applied().index()?.min(last.index), voted.max(last.term)))
 }
 
 /// Opens log and records, and looks whether they are all that they should be. Blocks.
@@ -364,6 +374,7 @@ impl Replica {
             announced,
             heartbeat_rounds,
         );
+        let committed_at_open = committed_in(&log, &handle);
         Ok(Arc::new(Self {
             id,
             place: place.clone(),
@@ -382,6 +393,7 @@ impl Replica {
             reclaimer: Reclaimer::new(setup.runtime.clock.clone()),
             stalled: AtomicBool::new(false),
             is_contradicted: AtomicBool::new(false),
+            committed_at_open,
         }))
     }
 
@@ -585,9 +597,12 @@ impl Replica {
     /// The last entry that it has applied and that its own log has durably, by index, and the term in which it was
     /// written there: a leader applies what a majority of the others has before its own disk does.
     pub(super) fn durably_committed(&self) -> Option<(u64, u64)> {
-        let durable = self.library.watch_log_progress().get()?;
-        let index = self.applied()?.min(durable.last_log_id?.index);
-        Some((index, durable.vote.leader_id.term))
+        let since_open = || {
+            let durable = self.library.watch_log_progress().get()?;
+            let index = self.applied()?.min(durable.last_log_id?.index);
+            Some((index, durable.vote.leader_id.term))
+        };
+        since_open().or(self.committed_at_open)
     }
 
     /// Whether a majority has synced entries that its own log has not.

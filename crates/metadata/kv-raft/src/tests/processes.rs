@@ -268,6 +268,24 @@ async fn a_sole_voter_that_returns_from_a_snapshot_overwrites_nothing() {
     }
 }
 
+/// An old copy is refuted by these claims, so they must not wait for a leader.
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_replica_that_restarts_alone_tells_what_it_has_committed() {
+    let mut machines = Machines::begin(3).await;
+    machines.want(&[0, 1, 2], 3);
+    machines.reach(0, &[0, 1, 2]).await;
+    must(&machines.stores[0], 1, put("/a", b"1")).await;
+    assert_eq!(value(&machines.stores[1], "/a").await.as_deref(), Some(&b"1"[..]));
+    let applied = machines.stores[1].shared.open_replicas()[0].applied().expect("has applied");
+    for number in 0..3 {
+        machines.stop(number).await;
+    }
+    let alone = machines.open(1).await;
+    let committed = alone.shared.open_replicas()[0].durably_committed();
+    assert!(committed.is_some_and(|(index, _)| index >= applied), "{committed:?}");
+    close(&alone).await;
+}
+
 /// Both starts of the first machine begin with the same disk, and the second one reaches no other machine.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_replica_refuses_the_history_that_an_old_copy_has_written_meanwhile() {
