@@ -729,10 +729,13 @@ impl Kv for Raft {
         }
         let status = status::status(&self.shared);
         // A replica that has no entries yet knows no members. Its empty list would pass for that of a single store.
-        if status.members.is_empty() {
-            return Err(unavailable("no metadata replica of this process knows the members yet"));
+        match self.shared.membership() {
+            None => Err(self.shared.unavailable()),
+            Some(_) if status.members.is_empty() => {
+                Err(unavailable("no metadata replica of this process knows the members yet"))
+            }
+            Some(_) => Ok(status),
         }
-        Ok(status)
     }
 
     async fn close(&self, deadline: Duration) -> Result<(), KvError> {

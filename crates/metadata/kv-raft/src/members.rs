@@ -300,20 +300,31 @@ impl Plan<'_> {
         if self.now.voters.len() >= self.now.target() {
             return None;
         }
+        let newcomers = ready.get(..self.promotions_at_once())?;
+        if self.are_on_one_other_node(newcomers) && !self.now.voters.is_subset(&self.now.up) {
+            return None;
+        }
         let mut voters = self.now.voters.clone();
-        voters.extend(ready.get(..self.promotions_at_once())?);
+        voters.extend(newcomers);
         Some(Step::SetVoters(voters))
     }
 
-    /// Four voters survive no loss that three of them do not, and fail in some that three survive. So three become five in
-    /// one step. One is promoted alone only if no second can come, and the majority does not depend on it.
+    /// An even number of voters survives no loss that one fewer does not, and fails in more. The newcomer's machine may be
+    /// about to stop, with the consent of `ok-to-stop`. So one becomes three in one step, and three become five. A learner
+    /// is promoted alone only if no second can come, and all voters are up.
     fn promotions_at_once(&self) -> usize {
         let voters = self.now.voters.len();
-        let skips_even =
-            voters >= 3 && !voters.is_multiple_of(2) && voters + 2 <= self.now.target();
+        let skips_even = !voters.is_multiple_of(2) && voters + 2 <= self.now.target();
         let can_second_come = voters + 2 <= self.placed.len();
         let are_all_up = self.now.voters.is_subset(&self.now.up);
         if skips_even && (can_second_come || !are_all_up) { 2 } else { 1 }
+    }
+
+    /// Whether two newcomers would stop together, and without the leader.
+    fn are_on_one_other_node(&self, newcomers: &[ReplicaId]) -> bool {
+        let node = |id: ReplicaId| self.now.site(id).map(|site| site.node);
+        let [first, second] = newcomers else { return false };
+        node(*first) == node(*second) && node(*first) != self.now.leader.and_then(node)
     }
 
     /// As many follow as voters are missing.
@@ -590,6 +601,28 @@ mod tests {
         assert_eq!(sizes_with(&[4, 5], true), [5]);
         assert_eq!(sizes_with(&[4], false), [4]);
         assert!(sizes_with(&[4], true).is_empty());
+    }
+
+    #[test]
+    fn one_voter_becomes_three_in_one_step() {
+        let mut world = World::new(1, 3);
+        world.picture.sites = sites([1, 2, 3]);
+        world.picture.empty.extend([2, 3].map(DriveId::new));
+        world.settle_checking(|picture| assert_ne!(picture.voters.len(), 2));
+        assert_eq!(world.voting_drives(), [1, 2, 3]);
+    }
+
+    #[test]
+    fn two_newcomers_on_one_machine_wait_while_a_voter_is_down() {
+        let mut world = World::new(3, 5);
+        world.picture.sites.extend([site(4, 4, ""), site(5, 4, "")]);
+        world.picture.empty.extend([4, 5].map(DriveId::new));
+        world.picture.up.remove(&id(3, 1));
+        world.settle();
+        assert_eq!(world.voting_drives(), [1, 2, 3]);
+        world.picture.up.insert(id(3, 1));
+        world.settle();
+        assert_eq!(world.voting_drives(), [1, 2, 3, 4, 5]);
     }
 
     #[test]

@@ -568,7 +568,10 @@ impl Supervisor {
             self.shared.census.fresh(now).into_iter().chain(self.spots(now))
         {
             match holds {
-                Holds::Open(running) => drop(picture.open.insert(drive, running.id)),
+                // A learner that hangs is dropped, and would be added again at once, without end.
+                Holds::Open(running) if !self.shared.is_known_to_hang(running.id) => {
+                    picture.open.insert(drive, running.id);
+                }
                 Holds::Nothing { may_fill, is_ready: true, .. }
                     if may_fill || !members.contains(&drive) =>
                 {

@@ -101,3 +101,18 @@ fn a_replica_that_knows_no_members_permits_no_loss() {
 fn a_stopping_machine_does_not_become_the_fourth_voter() {
     replay(50171);
 }
+
+#[test]
+fn a_replica_that_has_just_restarted_still_refutes_an_old_copy() {
+    replay(51013);
+}
+
+#[test]
+fn a_damaged_blob_is_not_lost_while_a_machine_is_away() {
+    replay(51122);
+}
+
+#[test]
+fn a_permitted_stop_does_not_race_with_the_second_voter() {
+    replay(51148);
+}

@@ -177,7 +177,9 @@ impl<'a> Operator<'a> {
                 self.restart_after_failed_writes(&health).await;
             }
             let rotten = self.rotten_drive();
-            if rotten.is_some_and(|drive| self.site.owner(&drive).refusal().is_some()) {
+            // A drive that no longer opens can also hold up a drain, which needs its room.
+            let is_overdue = deadline.is_some_and(|at| world.now() + STEP_TIME / 2 > at);
+            if rotten.is_some_and(|it| is_overdue || self.site.owner(&it).refusal().is_some()) {
                 Box::pin(self.replace_rotten_drive()).await?;
             }
             let pause = (world.now() - began) / 5;
