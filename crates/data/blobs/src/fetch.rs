@@ -29,6 +29,8 @@ use crate::spans;
 const AVOID_WINDOWS: u32 = 16;
 /// A drive that has not answered a read by now will not.
 const READ_MAX: Duration = Duration::from_secs(30);
+/// While a read waits, it looks the copies up again this often, because a shard may have left the drive that hangs.
+const STUCK_AFTER: Duration = Duration::from_secs(2);
 /// While a read can go on, a missing shard causes a new look-up at most this often.
 const LOOK_UP_LIFE: Duration = Duration::from_secs(30);
 
@@ -75,9 +77,18 @@ struct Shard {
 /// A read under way.
 struct Pending {
     ask: Ask,
+    place: ShardCopy,
     since: Duration,
     late_after: Duration,
+    /// The wait after which it is judged next.
+    judged_after: Duration,
     span: Span,
+}
+
+impl Pending {
+    fn is_stuck(&self, now: Duration) -> bool {
+        now >= self.since + self.late_after.max(STUCK_AFTER)
+    }
 }
 
 struct Reply {
@@ -170,6 +181,7 @@ impl Fetcher {
         let clock = self.store.runtime.clock.clone();
         let mut running = Running::new();
         let mut pending: Vec<Pending> = Vec::new();
+        let mut look_ups = FuturesUnordered::new();
         let mut timer = clock.sleep(READ_MAX);
         let began = clock.monotonic();
         loop {
@@ -184,19 +196,26 @@ impl Fetcher {
                         self.start(ask, stripes.start, &mut grid, &running, &mut pending);
                     }
                     let now = clock.monotonic();
-                    timer = clock.sleep(next_look(&pending, now, &grid));
+                    timer = clock.sleep(next_look(&pending, now));
                 }
             }
             tokio::select! {
                 biased;
                 Some(reply) = running.next() => {
-                    pending.retain(|pending| pending.ask != reply.ask);
+                    pending.retain(|it| it.ask != reply.ask || it.place != reply.place);
                     self.take_in(reply, stripes.start, &mut grid).await;
                 }
                 () = &mut timer => {
                     let now = clock.monotonic();
                     self.judge(&mut pending, now, &mut grid);
-                    timer = clock.sleep(next_look(&pending, now, &grid));
+                    timer = clock.sleep(next_look(&pending, now));
+                    if look_ups.is_empty() && pending.iter().any(|it| it.is_stuck(now)) {
+                        look_ups.extend(self.callbacks.relocate.iter().map(|look_up| look_up(self.id)));
+                    }
+                }
+                // Concurrent with the reads, which must not wait for the metadata.
+                Some(copies) = look_ups.next() => {
+                    self.follow(copies.unwrap_or_default(), &mut grid);
                 }
             }
         }
@@ -266,7 +285,15 @@ impl Fetcher {
         let since = clock.monotonic();
         let span = spans::shard_read(place.drive, place.index, ask.stripes.len());
         let late_after = self.store.latency.late_after(kind_of(&ask, grid));
-        pending.push(Pending { ask: ask.clone(), since, late_after, span: span.clone() });
+        let judged_after = late_after;
+        pending.push(Pending {
+            ask: ask.clone(),
+            place,
+            since,
+            late_after,
+            judged_after,
+            span: span.clone(),
+        });
         let id = self.shard_id(place);
         running.push(Box::pin(async move {
             let (first, count) = (base + ask.stripes.start as u64, ask.stripes.len() as u32);
@@ -386,9 +413,15 @@ impl Fetcher {
             *last = Some(CopyLookUp { began, copies: relocate(self.id).await });
         }
         let copies = last.as_ref().and_then(|last| last.copies.clone());
+        drop(last);
         self.unsure = copies.is_none();
+        self.follow(copies.unwrap_or_default(), grid)
+    }
+
+    /// Takes the places of the shards from `copies`. Whether any has moved.
+    fn follow(&mut self, copies: Vec<ShardCopy>, grid: &mut Grid) -> bool {
         let mut moved = false;
-        for copy in copies.into_iter().flatten() {
+        for copy in copies {
             let index = usize::from(copy.index);
             let Some(shard) = self.shards.get_mut(index) else { continue };
             if shard.place != Some(copy) {
@@ -402,13 +435,16 @@ impl Fetcher {
 
     /// Marks what is late, and gives up what will not come.
     fn judge(&mut self, pending: &mut Vec<Pending>, now: Duration, grid: &mut Grid) {
-        for Pending { ask, since, late_after, span } in pending.iter() {
-            let waited = now.saturating_sub(*since);
+        pending.retain(|it| self.shards[it.ask.shard].place == Some(it.place));
+        for read in pending.iter_mut() {
+            let waited = now.saturating_sub(read.since);
+            if waited >= read.late_after {
+                read.judged_after = READ_MAX.min(waited + STUCK_AFTER);
+            }
+            let Pending { ask, place, late_after, span, .. } = &*read;
             if waited >= READ_MAX {
                 ask.stripes.clone().for_each(|row| grid.lost(ask.shard, row));
-                if let Some(place) = self.shards.get(ask.shard).and_then(|shard| shard.place) {
-                    self.give_up(ask.shard, place, DamageKind::Away, grid);
-                }
+                self.give_up(ask.shard, *place, DamageKind::Away, grid);
             } else if waited >= *late_after && grid.trust(ask.shard) == Trust::Good {
                 debug!(blob = %self.id, shard = ask.shard, "a shard is late, asking others too");
                 span.record("hedged", true);
@@ -470,11 +506,8 @@ fn kind_of(ask: &Ask, grid: &Grid) -> ReadKind {
     ReadKind { distance: grid.distance(ask.shard), frames: ask.stripes.len() }
 }
 
-/// When the next pending read becomes late, or is to be given up.
-fn next_look(pending: &[Pending], now: Duration, grid: &Grid) -> Duration {
-    let looks = pending.iter().map(|Pending { ask, since, late_after, .. }| {
-        let waits = if grid.trust(ask.shard) == Trust::Good { *late_after } else { READ_MAX };
-        (*since + waits).saturating_sub(now)
-    });
+/// When the next pending read becomes late or stuck, or is to be given up.
+fn next_look(pending: &[Pending], now: Duration) -> Duration {
+    let looks = pending.iter().map(|it| (it.since + it.judged_after).saturating_sub(now));
     looks.min().unwrap_or(READ_MAX)
 }

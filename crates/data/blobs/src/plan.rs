@@ -112,12 +112,12 @@ impl Grid {
         self.trust[shard]
     }
 
-    /// A shard turned out to be elsewhere: what it lost may be asked for again.
+    /// A shard turned out to be elsewhere: what it lost or still owes may be asked for again.
     pub(crate) fn revive(&mut self, shard: usize) {
         self.trust[shard] = Trust::Good;
         for stripe in 0..self.stripes {
             let cell = self.cell_mut(shard, stripe);
-            if matches!(cell, Cell::Lost) {
+            if matches!(cell, Cell::Lost | Cell::Asked) {
                 *cell = Cell::Untouched;
             }
         }
@@ -162,6 +162,10 @@ impl Grid {
                 self.ask_wanted(stripe, &mut new);
             }
             if !self.ask_others(stripe, &mut new) {
+                // The reader never sends these, and may go on after a look-up.
+                for (shard, stripe) in new {
+                    *self.cell_mut(shard, stripe) = Cell::Untouched;
+                }
                 return Next::Hopeless(stripe);
             }
         }
@@ -302,6 +306,15 @@ mod tests {
         assert_eq!(grid.next(), Next::Wait(vec![ask(4, 0..1)]));
         arrive(&mut grid, &ask(4, 0..1));
         assert_eq!(grid.next(), Next::Complete);
+    }
+
+    #[test]
+    fn a_hopeless_stripe_leaves_nothing_asked_that_was_not_sent() {
+        let trust = vec![Trust::Out, Trust::Out, Trust::Good, Trust::Good];
+        let mut grid = Grid::new(1, vec![0..1, 0..0, 0..0], trust);
+        assert_eq!(grid.next(), Next::Hopeless(0));
+        grid.revive(1);
+        assert_eq!(grid.next(), Next::Wait(vec![ask(1, 0..1), ask(2, 0..1), ask(3, 0..1)]));
     }
 
     #[test]

@@ -228,6 +228,34 @@ async fn every_copy_that_has_moved_is_asked_where_it_is_now() {
 }
 
 #[tokio::test]
+async fn a_copy_that_has_left_a_hanging_drive_is_found_soon() {
+    let bytes = pattern(500_000);
+    // With a lost shard, the look-up comes while the hanging one is still asked.
+    for harm_done in [None, Some(Harm::Lost)] {
+        let bench = Bench::new("3+1", 4);
+        let blob = bench.write(&bytes).await.expect("healthy drives");
+        let mut truth = blob.copies.clone();
+        truth[0] = move_away(&bench, &blob, 0);
+        let hangs = Faults { hang_at_read: true, ..Faults::default() };
+        bench.drives.set(blob.copies[0].drive, hangs.clone());
+        match harm_done {
+            Some(done) => harm(&bench, &blob, blob.copies[1], done),
+            None => bench.drives.set(blob.copies[1].drive, hangs),
+        }
+        let relocate: Relocate = Arc::new(move |_| {
+            let truth = truth.clone();
+            Box::pin(async move { Some(truth) })
+        });
+        let start = bench.clock.monotonic();
+        let stream = bench.store.open(blob.clone(), 0..blob.len, bench.on_damage(), Some(relocate));
+        let read = async { collect(stream.await?).await };
+        assert_same(&bench.in_time(read).await.expect("three shards answer"), &bytes);
+        let took = bench.clock.monotonic() - start;
+        assert!(took <= Duration::from_secs(3), "{took:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_missing_copy_is_damage_only_when_the_record_confirms_it() {
     let bytes = pattern(LEN);
     let bench = Bench::new("3+2", 5);
