@@ -226,6 +226,12 @@ impl Drive {
         }
     }
 
+    /// Must precede every report that a shard is missing or damaged: on a drive that was just unmounted, all files are.
+    /// May wait.
+    pub(crate) fn check_not_gone(&self) -> Result<(), ShardError> {
+        if matches!(self.is_in_place(), Ok(false)) { Err(self.lose()) } else { Ok(()) }
+    }
+
     /// The drive is away from now on, for good: what comes back in its place is opened anew.
     fn lose(&self) -> ShardError {
         // Not when the store has let the lock go itself.

@@ -420,7 +420,13 @@ impl Store {
         let mut found = Vec::with_capacity(ids.len());
         for some in ids.chunks(PRESENCE_IDS) {
             let some = some.to_vec();
-            let job = move |core: &Core| scrub::presence(core, &some, evidence);
+            let job = move |core: &Core| {
+                let found = scrub::presence(core, &some, evidence)?;
+                if found.iter().any(|it| *it != Presence::Whole) {
+                    core.drive.check_not_gone()?;
+                }
+                Ok(found)
+            };
             found.extend(self.in_pool(&self.core.reads, job).await?);
         }
         Ok(found)
@@ -437,7 +443,10 @@ impl Store {
         after: Option<ShardId>,
         budget: ScrubBudget,
     ) -> Result<ScrubSlice, ShardError> {
-        let job = move |core: &Core| scrub::scrub(core, after, budget);
+        let job = move |core: &Core| {
+            let slice = scrub::scrub(core, after, budget);
+            core.drive.check_not_gone().and(slice)
+        };
         self.in_pool(&self.core.background, job).await
     }
 
@@ -614,6 +623,9 @@ impl Store {
         let job = move |core: &Core| {
             let watched = core.drive.watch_read();
             let found = job(core, true).inspect(|_| watched.note_progress());
+            if found.is_err() {
+                core.drive.check_not_gone()?;
+            }
             found.map_err(|trouble| trouble.into_error(&id))
         };
         self.in_pool(&self.core.reads, job).await

@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::common::*;
 use runtime::disk::{Disk, RealDisk, SimDisk};
 use runtime::{Runtime, SimClock, SimEntropy};
-use shards::{DriveState, Presence, ShardError, ShardHeader, Store, StoreOptions};
+use shards::{DriveState, Presence, ScrubBudget, ShardError, ShardHeader, Store, StoreOptions};
 
 fn away<T>() -> Result<T, ShardError> {
     Err(ShardError::Away(identity().drive))
@@ -48,6 +48,34 @@ async fn a_write_into_a_drive_that_is_gone_is_not_acknowledged() {
                 let other = open(&disk, 2).expect("another store");
                 assert_eq!(list_all(&other, 10).await, [shard(1, 3, old)]);
             }
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_drive_that_has_just_gone_calls_no_shard_missing() {
+    for len in [4000, 2_000_000] {
+        for question in ["read", "presence", "scrub"] {
+            let disk = sim_drive(64 << 20, 1);
+            let store = open(&disk, 1).expect("opened");
+            let header = shard(1, 1, len);
+            put(&store, &header).await.expect("committed");
+            store.close().await;
+            drop(store);
+            // The clock stands still, so no periodic look comes first.
+            let (store, _) = open_with_clock(&disk);
+            store.counted().await;
+            disk.wipe(Path::new(DIR));
+            let budget = ScrubBudget { bytes: 1 << 30, shards: 10 };
+            let is_whole = match question {
+                "read" => store.read(header.id, 0, 1).await.map(|frames| frames.len() == 1),
+                "presence" => {
+                    store.presence(vec![header.id]).await.map(|it| it == [Presence::Whole])
+                }
+                _ => store.scrub(None, budget).await.map(|_| false),
+            };
+            // A file that is open may still answer.
+            assert!(is_whole == Ok(true) || is_whole == away(), "{len} {question}: {is_whole:?}");
         }
     }
 }
