@@ -1,6 +1,6 @@
 //! Copies that go: each is deleted on its drive, by its own id.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use blobs::VoidCopy;
@@ -9,9 +9,9 @@ use kv::{Guard, Key, Write};
 use net::{ShardError, ShardId};
 use object_records::blob::{self, Blob};
 use object_records::garbage::{Candidate, Garbage};
-use object_records::{CopyPlace, Record as _};
+use object_records::{CopyPlace, Record as _, hold};
 use placement::Layout;
-use runtime::Urgency;
+use runtime::{Backoff, Urgency};
 use types::DriveId;
 
 use super::blobs::drop_record;
@@ -29,10 +29,11 @@ const DELETE_MAX: Duration = Duration::from_secs(2);
 const FAILURES_MAX: u32 = 32;
 /// Void copies deleted in one step.
 const VOID_PER_STEP: usize = 256;
-/// When drives that had not answered are asked again, and copies that were not there are looked for again: the
-/// write that made them may have been slow.
+/// When a void copy that was not there is looked for again: the write that made it may have been slow.
 const VOID_AGAIN: Duration = Duration::from_secs(150);
-/// Void copies that wait for that.
+/// The pauses between the attempts to delete a void copy from a drive that fails.
+const VOID_RETRY: Backoff = Backoff::new(Duration::from_secs(5), VOID_AGAIN);
+/// Void copies that wait for another attempt.
 const VOID_MAX: usize = 100_000;
 
 /// What became of a delete.
@@ -80,8 +81,17 @@ impl Silent {
 /// Void copies that were tried.
 #[derive(Default)]
 pub(crate) struct VoidLeft {
-    /// When to try again, on the monotonic clock, and whether the drive has answered once: ascending.
-    again: VecDeque<(Duration, VoidCopy, bool)>,
+    /// By the time of the next attempt on the monotonic clock, and then by their number.
+    again: BTreeMap<(Duration, u64), VoidAttempt>,
+    count: u64,
+}
+
+struct VoidAttempt {
+    copy: VoidCopy,
+    /// Whether the drive has answered once that it lacks the copy.
+    was_absent: bool,
+    /// The pause before this attempt.
+    pause: Duration,
 }
 
 impl Engine {
@@ -131,7 +141,11 @@ impl Engine {
             };
             for &copy in &filed.record.copies {
                 if named.contains(&copy) {
-                    tracing::error!(%blob, ?copy, "garbage that the blob's record names is kept");
+                    if self.is_from_backup(filed).await {
+                        tracing::info!(%blob, ?copy, "a restore has adopted a filed copy, which is kept");
+                    } else {
+                        tracing::error!(%blob, ?copy, "garbage that the blob's record names is kept");
+                    }
                 } else if silent.contains(copy.drive) {
                     push(&mut left, at, copy);
                 } else {
@@ -153,6 +167,12 @@ impl Engine {
         let is_gone = |drive| silent.contains(drive) && layout.drive(drive).is_none();
         left.iter_mut().for_each(|copies| copies.retain(|copy| !is_gone(copy.drive)));
         Ok(left)
+    }
+
+    /// Whether `filed` precedes the last restore, whose search may have adopted its copies.
+    async fn is_from_backup(&self, filed: &Filed) -> bool {
+        let switch = self.inner.kv.get(&hold::switch_key()).await;
+        switch.is_ok_and(|switch| switch.is_some_and(|it| filed.revision <= it.revision))
     }
 
     /// What the records of these blobs name, if they still have one; `None` when that cannot be read.
@@ -190,30 +210,30 @@ impl Engine {
     /// Deletes void copies. They name no record, so there is nothing to be written down.
     pub(super) async fn collect_void(&self, left: &mut VoidLeft) {
         let now = self.inner.runtime.clock.monotonic();
-        let mut copies: Vec<(VoidCopy, bool)> = Vec::new();
-        while let Some(&(again, copy, answered)) = left.again.front() {
-            if again > now || copies.len() == VOID_PER_STEP {
-                break;
-            }
-            left.again.pop_front();
-            copies.push((copy, answered));
+        let mut copies = Vec::new();
+        while copies.len() < VOID_PER_STEP
+            && let Some(due) = left.again.first_entry().filter(|first| first.key().0 <= now)
+        {
+            copies.push(due.remove());
         }
-        let fresh = self.inner.upkeep.void.take(VOID_PER_STEP.saturating_sub(copies.len()));
-        copies.extend(fresh.into_iter().map(|copy| (copy, false)));
+        let fresh = self.inner.upkeep.void.take(VOID_PER_STEP - copies.len());
+        let first_attempt = |copy| VoidAttempt { copy, was_absent: false, pause: Duration::ZERO };
+        copies.extend(fresh.into_iter().map(first_attempt));
         if copies.is_empty() {
             return;
         }
         let topology = self.topology();
         let _turn = self.inner.throttle.turn(Urgency::Upkeep).await;
-        let delete = |(copy, answered): (VoidCopy, bool)| async move {
-            (copy, answered, self.delete_copy(copy.drive, copy.shard).await)
+        let delete = |attempt: VoidAttempt| async move {
+            let deleted = self.delete_copy(attempt.copy.drive, attempt.copy.shard).await;
+            (attempt, deleted)
         };
         let mut deletes = stream::iter(copies).map(delete).buffer_unordered(AT_ONCE);
-        while let Some((copy, answered, deleted)) = deletes.next().await {
+        while let Some((VoidAttempt { copy, was_absent, pause }, deleted)) = deletes.next().await {
             let is_gone = topology.layout.drive(copy.drive).is_none();
             let over = match deleted {
                 Deleted::Yes => true,
-                Deleted::Absent => answered,
+                Deleted::Absent => was_absent,
                 Deleted::NoAnswer => is_gone,
                 Deleted::Failed => false,
             };
@@ -224,7 +244,10 @@ impl Engine {
                 tracing::warn!(drive = %copy.drive, shard = ?copy.shard, "a void copy is left to scrubbing");
                 continue;
             }
-            left.again.push_back((now + VOID_AGAIN, copy, deleted == Deleted::Absent));
+            let was_absent = deleted == Deleted::Absent;
+            let pause = if was_absent { VOID_AGAIN } else { VOID_RETRY.pause_after(pause) };
+            left.count += 1;
+            left.again.insert((now + pause, left.count), VoidAttempt { copy, was_absent, pause });
         }
     }
 }
