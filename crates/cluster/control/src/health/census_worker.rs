@@ -86,8 +86,10 @@ impl CensusWorker {
             self.pass = None;
         }
         let Some(pass) = self.pass.take_if(|pass| pass.from.is_none()) else { return Ok(true) };
+        let now = health.clock.monotonic();
+        let began = pass.began.max(now.saturating_sub(pass.work_max()));
         let result = PassResult { groups: pass.census.into_groups(), ..pass.result };
-        health.census().end(result, pass.began, health.clock.monotonic());
+        health.census().end(result, began, now);
         health.counted.notify_waiters();
         Ok(self.is_asked)
     }
@@ -98,6 +100,12 @@ impl Pass {
     /// turns with the other workers, because no machine may be stopped until it ends.
     fn rest(&self) -> Option<Duration> {
         (self.pages >= UNPACED_PAGES).then(|| self.last_page_took.min(REST_MAX))
+    }
+
+    /// The longest time that counts as work. The pause after a pass grows with it, and a slow line or an election must not
+    /// keep a small store's figures stale for minutes.
+    fn work_max(&self) -> Duration {
+        REST_MAX.saturating_mul(u32::try_from(2 * self.pages).unwrap_or(u32::MAX))
     }
 
     /// Returns the number of blobs. A call that fails or is cancelled changes nothing.
