@@ -102,9 +102,8 @@ impl Spot {
                 Some("its place holds another incarnation".to_owned())
             }
             Holds::Foreign => Some("its place holds a replica of another history".to_owned()),
-            Holds::Nothing { may_fill, aside, .. }
-                if *may_fill || aside.contains(&id.incarnation) =>
-            {
+            // What was set aside proves that this is no empty mount point.
+            Holds::Nothing { may_fill, aside, .. } if *may_fill || !aside.is_empty() => {
                 Some(format!("{} holds nothing of it", self.node.place))
             }
             _ => None,
@@ -173,7 +172,9 @@ mod tests {
             (Holds::Foreign, true),
             (Holds::Unclear, false),
             // Perhaps its disk is not mounted.
-            (empty(false, vec![2]), false),
+            (empty(false, vec![]), false),
+            // An older incarnation has come back in its place, and was set aside.
+            (empty(false, vec![2]), true),
             (empty(false, vec![2, 1]), true),
             (empty(true, vec![]), true),
         ] {

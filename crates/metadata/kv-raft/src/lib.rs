@@ -397,6 +397,18 @@ impl Raft {
         self.shared.bell.notify_one();
     }
 
+    /// Whether `place` is sure to hold no replica that counts. One of another history does not while other machines run
+    /// replicas of this one: they would have stopped for a later restore. Blocks.
+    pub fn is_vacant(&self, place: &Place) -> bool {
+        match self.shared.setup.found_at(place) {
+            Found::Nothing => true,
+            Found::Refused(Refusal::OtherHistory { .. }) => {
+                !self.shared.running_elsewhere().is_empty()
+            }
+            Found::Replica(_) | Found::Refused(_) => false,
+        }
+    }
+
     /// Withdraws [`Raft::replace`], if the drive has no new replica yet.
     pub fn cancel_replace(&self, drive: DriveId) {
         self.shared.placement.lock().granted.remove(&drive);

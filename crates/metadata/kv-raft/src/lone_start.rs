@@ -110,6 +110,11 @@ impl LoneStart {
     }
 }
 
+fn last_entry(replica: &Replica) -> u64 {
+    let logged = replica.log.state().last.map(|id| id.index);
+    logged.max(replica.applied()).unwrap_or(0)
+}
+
 impl Shared {
     /// If the open replicas are a majority, asks the other members whether they know more. It must precede the first election.
     /// A member that does not answer cannot be waited for, because the majority has the right to go on without it.
@@ -123,10 +128,7 @@ impl Shared {
         let stored = newest.library.with_raft_state(|it| it.membership_state.effective().clone());
         // A replica that has stopped leads nothing.
         let Ok(stored) = stored.await else { return };
-        let end = |replica: &Arc<Replica>| {
-            let logged = replica.log.state().last.map(|id| id.index);
-            (replica.id, logged.max(replica.applied()).unwrap_or(0))
-        };
+        let end = |replica: &Arc<Replica>| (replica.id, last_entry(replica));
         let lone_start = &self.setup.fence.lone_start;
         lone_start.begin(stored.membership().clone(), replicas.iter().map(end).collect());
         if !lone_start.is_in_doubt() {
@@ -142,6 +144,21 @@ impl Shared {
             }
         };
         futures::future::join_all(others.into_iter().map(ask)).await;
+    }
+
+    /// The reason why a replica that has just opened is an old copy, if it would lead alone and open ones are ahead.
+    pub(super) async fn refute_sole_voter(&self, replica: &Replica) -> Option<String> {
+        let known = self.open_replicas().iter().filter_map(|other| other.applied()).max()?;
+        let end = last_entry(replica);
+        if known <= end {
+            return None;
+        }
+        let stored = replica.library.with_raft_state(|it| it.membership_state.effective().clone());
+        let stored = self.within(self.setup.patience(), stored).await?.ok()?;
+        let is_sole = stored.voter_ids().eq([replica.id]);
+        is_sole.then(|| {
+            format!("it is an old copy: its log ended with entry {end}, and {known} is committed")
+        })
     }
 
     /// Makes the replicas vote in a much later term for a candidate that does not exist.

@@ -10,7 +10,7 @@
 //!
 //! An offline voter keeps its vote until another drive can replace it. Three voters with one offline tolerate no fewer
 //! failures than the remaining two would, and recover whichever voter returns. A voter is removed without replacement only
-//! when its drive has left the layout or it has lost acknowledged data.
+//! when its drive has left the layout, it has lost acknowledged data, or the other voters are as many as there are to be.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,7 +37,7 @@ pub(super) struct Picture {
     /// Drives that may have a replica, the preferred ones first.
     pub(super) sites: Vec<Site>,
     /// Drives that are not there now and have not left either: whoever votes there may be replaced, and is not given up
-    /// without that. Fewer voters would bear no more losses, and others than these.
+    /// for a gap. Fewer voters would bear no more losses, and others than these.
     pub(super) away: BTreeSet<DriveId>,
     /// The incarnation that is open at a place, member or not.
     pub(super) open: BTreeMap<DriveId, ReplicaId>,
@@ -363,9 +363,9 @@ impl Plan<'_> {
         let leaving = self.leaving();
         // One that leaves is waited for as long as somebody may take its place.
         let is_gone = |id: &ReplicaId| {
-            let fills_a_gap = staying < self.now.target() && self.now.site(*id).is_some();
-            let is_needed = staying == 0 || fills_a_gap || self.coming().next().is_some();
-            !is_needed && !self.now.away.contains(&id.drive)
+            let may_stay = self.now.site(*id).is_some() || self.now.away.contains(&id.drive);
+            let fills_a_gap = staying < self.now.target() && may_stay;
+            staying > 0 && !fills_a_gap && self.coming().next().is_none()
         };
         if let Some(id) = leaving.iter().copied().find(is_gone) {
             return self.vote_without(id, None);

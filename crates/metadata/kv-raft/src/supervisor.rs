@@ -353,7 +353,7 @@ impl Supervisor {
         if let Some(replica) = open.iter().find(|replica| replica.id.drive == place.drive) {
             return Holds::Open(replica.running());
         }
-        let Some(Sight { found, aside }) = self.sights.get(&place.drive) else {
+        let Some(Sight { found, aside, is_mounted }) = self.sights.get(&place.drive) else {
             return Holds::Unclear;
         };
         match found {
@@ -361,7 +361,7 @@ impl Supervisor {
             Found::Refused(Refusal::OtherHistory { .. }) => Holds::Foreign,
             Found::Refused(_) => Holds::Unclear,
             Found::Nothing => Holds::Nothing {
-                may_fill: self.may_fill(place),
+                may_fill: *is_mounted && self.may_fill(place),
                 is_ready: self.retries.get(&place.drive).is_none_or(|retry| retry.at <= now),
                 aside: aside.clone(),
             },

@@ -12,7 +12,9 @@ use shards::{Identity, OpenError, Store, StoreOptions};
 use tokio::sync::oneshot;
 use types::{DriveId, NodeId, RefillId};
 
+use super::mounts;
 use super::remade::Remade;
+use super::survey::{Found, look_at, not_mounted};
 use crate::detached::on_thread;
 use crate::home::MachineFiles;
 
@@ -21,6 +23,10 @@ use crate::home::MachineFiles;
 /// Such a mark is a number below 2^32. Any other is a random number of 64 bits, and release 0.4 treats both alike.
 pub fn is_unverified(refill: RefillId) -> bool {
     u32::try_from(refill.get()).is_ok()
+}
+
+fn unwritten(path: &Path, message: String) -> OpenError {
+    OpenError::Io { call: "prepare", path: path.to_owned(), message }
 }
 
 /// See the module. Cheap to clone.
@@ -74,7 +80,7 @@ impl Maker {
     /// As [`Store::format`]; an existing drive is never overwritten.
     pub fn make(&self, path: &Path, drive: DriveId, node: NodeId) -> Result<Identity, OpenError> {
         let identity = self.identity(drive, node);
-        Store::format(self.disk.clone(), path, &identity)?;
+        self.format_mounted(path, || Store::format(self.disk.clone(), path, &identity))?;
         self.made().insert(drive, 0);
         Ok(identity)
     }
@@ -93,7 +99,33 @@ impl Maker {
         let identity = self.identity(drive, node);
         // First: if a crash comes between, and the former disk back, that is looked through once in vain.
         self.remade.set(&identity);
-        Store::format_for_refill(self.disk.clone(), path, &identity, self.new_refill())
+        self.format_mounted(path, || {
+            let is_empty = || look_at(&self.disk, path) == Found::Empty;
+            let prepared = self.files().prepare_drive(path, &is_empty);
+            prepared.map_err(|error| unwritten(path, format!("{error:#}")))?;
+            Store::format_for_refill(self.disk.clone(), path, &identity, self.new_refill())
+        })
+    }
+
+    /// A disk may vanish at any moment, and its mount point must not become the drive.
+    fn format_mounted(
+        &self,
+        path: &Path,
+        format: impl FnOnce() -> Result<(), OpenError>,
+    ) -> Result<(), OpenError> {
+        self.check_mounted(path)?;
+        format()?;
+        self.check_mounted(path).inspect_err(|_| {
+            // It is absent if it went with the disk.
+            let _ = self.disk.remove(&path.join("drive.json"));
+        })
+    }
+
+    fn check_mounted(&self, path: &Path) -> Result<(), OpenError> {
+        match mounts::unmounted(&*self.disk, path) {
+            Some(point) => Err(unwritten(path, not_mounted(&point))),
+            None => Ok(()),
+        }
     }
 
     fn new_refill(&self) -> RefillId {

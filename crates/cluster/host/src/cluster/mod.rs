@@ -211,7 +211,9 @@ impl Opener<'_> {
             return Err(Refusal::NothingLeft { drives: layout.drives.len(), notes }.into());
         }
         let zone = self.zone();
-        let published = control.publish(|stored| merged(stored, &layout, known, &zone)).await?;
+        let before = stored_layout.unwrap_or_else(Layout::empty);
+        let published =
+            control.publish(|stored| merged(stored, &before, &layout, known, &zone)).await?;
         let Published { record, layout, geometry } = published;
         control.end().await?;
         let (carrier, places) = (Arc::new(LocalTransport::new(stores)), Arc::new(places));
@@ -582,8 +584,10 @@ fn part_of(layout: &Layout, node: Option<NodeId>) -> Layout {
 }
 
 /// The layout that is `stored` now, with this machine's drives as they are in `ours`. What they are for, operators say.
+/// `before` is the layout from which the start has made `ours`.
 fn merged(
     stored: &Layout,
+    before: &Layout,
     ours: &Layout,
     node: Option<NodeId>,
     zone: &str,
@@ -595,6 +599,8 @@ fn merged(
     for mut drive in part_of(ours, node).drives {
         zone.clone_into(&mut drive.zone);
         merged = match merged.drive(drive.id) {
+            // An operator has removed it while the drives were opened.
+            None if before.drive(drive.id).is_some() => merged,
             None => merged.with_drive(drive)?,
             Some(known) if (&known.path_hint, &known.zone) == (&drive.path_hint, &drive.zone) => {
                 merged

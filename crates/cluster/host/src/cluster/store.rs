@@ -252,7 +252,7 @@ impl Opener<'_> {
         new.iter().for_each(|drive| raft.replace(*drive));
         // A crash can follow `drive replace` before the new replica exists. A drive in service is no empty mount point.
         for (drive, node, path) in in_service(cluster) {
-            if metadata::is_vacant(raft_place(&self.disk, drive, node, &path)) {
+            if raft.is_vacant(&raft_place(&self.disk, drive, node, &path)) {
                 raft.replace(drive);
             }
         }

@@ -130,7 +130,7 @@ fn is_harmless(name: &str) -> bool {
     HARMLESS.contains(&name) || shards::is_system_entry(name)
 }
 
-fn not_mounted(point: &Path) -> String {
+pub(super) fn not_mounted(point: &Path) -> String {
     format!("nothing is mounted at {}, though /etc/fstab lists it", point.display())
 }
 

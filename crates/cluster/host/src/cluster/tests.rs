@@ -499,3 +499,16 @@ async fn a_marker_that_is_not_durable_loses_nothing() {
         close(again).await;
     }
 }
+
+#[tokio::test]
+async fn a_start_does_not_bring_back_a_drive_that_is_removed_meanwhile() {
+    let place = Place::new();
+    let cluster = place.serve(&["a", "b", "c"]).await.expect("a first start");
+    let ours = cluster.layout.clone();
+    close(cluster).await;
+    let [removed, joined, _] = [0, 1, 2].map(|at| ours.drives[at].id);
+    let before = ours.without_drive(joined).expect("a layout");
+    let stored = before.without_drive(removed).expect("a layout");
+    let merged = merged(&stored, &before, &ours, Some(ours.drives[0].node), "").expect("a layout");
+    assert!(merged.drive(removed).is_none() && merged.drive(joined).is_some());
+}

@@ -9,6 +9,7 @@
 
 mod copy;
 mod find;
+mod marked_store;
 mod modes;
 mod names;
 mod place;

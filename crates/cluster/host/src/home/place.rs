@@ -8,6 +8,7 @@ use runtime::disk::{Disk, File};
 
 use super::HomePaths;
 use super::copy::{FileSet, MachineCopy};
+use super::marked_store::may_be_move;
 use super::names::{self, COPY, MARKER, OLD_KEYS_COPY};
 use crate::places::BACKUPS;
 use crate::small_file::{TEXT_MAX_BYTES, read_text, write_mounted};
@@ -78,9 +79,9 @@ impl CopyPlace<'_> {
             if is_unchanged || self.paths.is_operators(&path) {
                 continue;
             }
-            // The code that opens and moves the records writes the marker.
             let found = read_text(self.disk, &path).ok().flatten();
-            if found.is_none_or(|found| name != MARKER && *found != *text) {
+            let is_moving = |found: &str| name == MARKER && may_be_move(text, found);
+            if found.is_none_or(|found| *found != *text && !is_moving(&found)) {
                 write_mounted(self.disk, &path, text.as_bytes(), &|| self.is_mounted())?;
             }
         }

@@ -13,13 +13,14 @@ use shards::Store;
 use types::DriveId;
 
 use super::copy::{CopyOwner, MachineCopy};
+use super::marked_store::{MarkedStore, may_be_move};
 use super::names::MARKER;
 use super::place::CopyPlace;
-use super::{MachineFiles, lies_in, lock};
+use super::{Content, MachineFiles, lies_in, lock};
 use crate::detached::on_thread;
 use crate::holders::CopyHolders;
 use crate::places::{META_INSIDE, SINGLE};
-use crate::small_file::read_text;
+use crate::small_file::{read_text, write_mounted};
 
 /// The wait for each further directory, once one has the files.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -107,7 +108,9 @@ impl MachineFiles {
         let home = inode(&paths.home);
         let is_home = |drive: &&PathBuf| home.is_some() && inode(&drive.join(META_INSIDE)) == home;
         let home_drive = paths.drives.iter().find(is_home).cloned();
-        self.take_marker()?;
+        if let Some(marker) = read_text(&*self.0.disk, &self.path(MARKER))? {
+            self.content().set(MARKER, &marker);
+        }
         {
             // The time orders two starts that had no drive in common.
             let mut content = self.content();
@@ -209,6 +212,26 @@ impl MachineFiles {
         Ok(())
     }
 
+    /// Puts a copy on the empty disk at `drive` before it becomes a drive: it may be the only one of this machine, which
+    /// must not have a drive without an identity after a crash. Blocks.
+    pub(crate) fn prepare_drive(
+        &self,
+        drive: &Path,
+        is_mounted: &dyn Fn() -> bool,
+    ) -> anyhow::Result<()> {
+        // A start has read the files from a place that has them.
+        let Some(spreader) = self.0.spreader.get() else { return Ok(()) };
+        let (_, sealing) = (spreader.look)();
+        if self.use_key(sealing) {
+            return Ok(());
+        }
+        let target = Target { dir: drive.join(META_INSIDE), drive: Some(drive.to_owned()) };
+        let content = self.content().clone();
+        // The files of a home follow with the next pass.
+        let copy = MachineCopy { is_home: false, ..self.copy_of(&content, &target)? };
+        copy.write(&*self.0.disk, &target.dir, is_mounted)
+    }
+
     fn spreader(&self) -> anyhow::Result<&Spreader> {
         self.0.spreader.get().context("the drives are not open yet")
     }
@@ -286,7 +309,7 @@ impl MachineFiles {
             return Ok(Outcome::Away);
         }
         if is_home {
-            self.take_marker()?;
+            self.follow_move(&place)?;
         } else if is_waiting {
             return Ok(Outcome::Waits);
         }
@@ -301,16 +324,27 @@ impl MachineFiles {
             None if state.is_current => return Ok(Outcome::Away),
             _ => {}
         }
-        let (owner, files) = (spreader.owner.clone(), content.files.clone());
-        let mut next = MachineCopy { owner, generation, is_home, files, sealed: None };
-        if let (Some(key), Some(_)) = (&content.key, &target.drive) {
-            let keyring = place.paths.keyring.as_ref().context("the keyring has no file")?;
-            next.seal(key, keyring, &*spreader.runtime.entropy)?;
-        }
+        let next = self.copy_of(&content, target)?;
         match place.update(found.as_ref(), &next, &content.files, !state.was_written) {
             Err(_) if !place.is_mounted() => Ok(Outcome::Away),
             updated => updated.map(|()| Outcome::Holds(generation)),
         }
+    }
+
+    fn copy_of(&self, content: &Content, target: &Target) -> anyhow::Result<MachineCopy> {
+        let spreader = self.spreader()?;
+        let mut copy = MachineCopy {
+            owner: spreader.owner.clone(),
+            generation: content.generation,
+            is_home: target.dir == self.paths().home,
+            files: content.files.clone(),
+            sealed: None,
+        };
+        if let (Some(key), Some(_)) = (&content.key, &target.drive) {
+            let keyring = self.paths().keyring.as_ref().context("the keyring has no file")?;
+            copy.seal(key, keyring, &*spreader.runtime.entropy)?;
+        }
+        Ok(copy)
     }
 
     fn wipe(&self, target: &Target, with_keyring: bool) -> anyhow::Result<Outcome> {
@@ -318,17 +352,28 @@ impl MachineFiles {
         // The single store stays in use after its drive was removed by force.
         let has_store =
             target.dir == place.paths.home && place.disk.exists(&target.dir.join(SINGLE))?;
-        let is_single = |marker: zeroize::Zeroizing<String>| marker.contains("\"single\"");
-        if !(has_store && self.get(MARKER).is_some_and(is_single)) {
+        let marked = self.get(MARKER).and_then(|marker| MarkedStore::of(&marker));
+        if !(has_store && marked == Some(MarkedStore::Single)) {
             place.wipe(with_keyring)?;
         }
         Ok(Outcome::Removed)
     }
 
-    /// The marker changes in the home first, because it decides between two stores in one step.
-    fn take_marker(&self) -> anyhow::Result<()> {
-        if let Some(marker) = read_text(&*self.0.disk, &self.path(MARKER))? {
-            self.content().set(MARKER, &marker);
+    /// A move changes the marker in the home first, because it decides between two stores in one step. Any other change
+    /// under a running server is damage, or a disk that has returned to a snapshot.
+    fn follow_move(&self, home: &CopyPlace<'_>) -> anyhow::Result<()> {
+        let Some(found) = read_text(&*self.0.disk, &self.path(MARKER))? else { return Ok(()) };
+        match self.get(MARKER).filter(|known| !may_be_move(known, &found)) {
+            None => self.content().set(MARKER, &found),
+            Some(known)
+                if MarkedStore::of(&known).is_some() && MarkedStore::of(&found).is_none() =>
+            {
+                write_mounted(home.disk, &self.path(MARKER), known.as_bytes(), &|| {
+                    home.is_mounted()
+                })?;
+                tracing::warn!("{} was damaged, and is written again", self.path(MARKER).display());
+            }
+            Some(_) => {}
         }
         Ok(())
     }

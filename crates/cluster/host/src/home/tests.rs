@@ -167,6 +167,47 @@ fn a_marker_that_changed_at_rest_survives_the_home() {
 }
 
 #[test]
+fn only_a_move_changes_the_marker_of_a_running_server() {
+    let machine = Machine::new(1);
+    let home = machine.path("a/meta");
+    let mark = |engine: &str| {
+        let marker = format!(r#"{{"v":1,"engine":"{engine}","cluster":"c"}}"#);
+        machine.write("a/meta/engine.json", &marker);
+        marker
+    };
+    let single = mark("single");
+    machine.start();
+    let old_copy = fs::read_to_string(home.join(COPY)).expect("there");
+    let replicas = mark("replicas");
+    let files = machine.start();
+    let known = || files.spread().map(|()| text(&files, MARKER)).expect("copied").expect("known");
+
+    machine.write("a/meta/engine.json", "rotten");
+    assert_eq!(known(), replicas);
+    assert_eq!(fs::read_to_string(home.join(MARKER)).expect("there"), replicas);
+    // The home returns to a snapshot.
+    machine.write("a/meta/engine.json", &single);
+    machine.write("a/meta/machine.copy.json", &old_copy);
+    assert_eq!(known(), replicas);
+    assert_eq!(fs::read_to_string(home.join(MARKER)).expect("there"), replicas);
+
+    let outside = mark("outside");
+    assert_eq!(known(), outside);
+    machine.write("a/meta/engine.json", &replicas);
+    assert_eq!(known(), replicas, "the move was undone");
+}
+
+#[test]
+fn a_disk_has_the_identity_before_it_becomes_the_only_drive() {
+    let machine = Machine::new(1);
+    let files = machine.start();
+    files.put(CERTIFICATE, "own").expect("written");
+    DRIVES.iter().for_each(|name| fs::remove_dir_all(machine.path(name)).expect("removed"));
+    files.prepare_drive(&machine.path("a"), &|| true).expect("written");
+    assert_eq!(text(&machine.load().expect("read"), CERTIFICATE).as_deref(), Some("own"));
+}
+
+#[test]
 fn sealing_follows_the_keyring_also_for_a_drive_that_was_away() {
     let (mut machine, first) = (Machine::new(1), Keyring::random(&RealEntropy));
     machine.start().put(KEYS, "a secret").expect("written");

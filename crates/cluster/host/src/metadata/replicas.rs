@@ -1,14 +1,13 @@
 //! Keeps the replicas of the records on drives that are there: tells the engine the places whenever drives come, go or
 //! are made anew. The engine does the rest.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use kv::{Kv as _, MemberState, MemberStatus};
-use kv_raft::{Found, Place, Raft, Site};
+use kv_raft::{Place, Raft, Site};
 use placement::{Drive, DriveRole, Layout};
 use runtime::Clock;
 use runtime::disk::Disk;
@@ -18,6 +17,7 @@ use crate::detached::on_thread;
 use crate::places::META_INSIDE;
 
 use super::choice::recommended;
+use super::own_drives::OwnDrives;
 
 /// How long the engine has to stop the replica of a drive that was lost, before it is told that the drive is back.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -30,11 +30,6 @@ pub(crate) const REPLICA: &str = "replica";
 /// The directory of the replica on the drive at `drive`.
 pub fn replica_dir(drive: &Path) -> PathBuf {
     drive.join(META_INSIDE).join(REPLICA)
-}
-
-/// Whether `place` is sure to hold no replica. Its directory may exist: one that was set aside leaves its lock. Blocks.
-pub(crate) fn is_vacant(place: Place) -> bool {
-    Raft::survey(None, &[place]).iter().all(|surveyed| surveyed.found == Found::Nothing)
 }
 
 /// A drive of `layout` as a site for a replica, unless it is leaving the cluster.
@@ -66,8 +61,7 @@ pub struct Keeper {
     wanted: AtomicUsize,
     /// Whether `--metadata-replicas` has set their number.
     is_fixed: bool,
-    /// All drives of this process; those in service with their directories.
-    places: Mutex<BTreeMap<DriveId, Option<(NodeId, PathBuf)>>>,
+    drives: Mutex<OwnDrives>,
 }
 
 impl Keeper {
@@ -79,9 +73,9 @@ impl Keeper {
         count: ReplicaCount,
         drives: impl IntoIterator<Item = (DriveId, Option<(NodeId, PathBuf)>)>,
     ) -> Self {
-        let places = Mutex::new(drives.into_iter().collect());
+        let drives = Mutex::new(OwnDrives::new(drives));
         let wanted = AtomicUsize::new(count.wanted);
-        let keeper = Self { raft, disk, clock, wanted, is_fixed: count.is_fixed, places };
+        let keeper = Self { raft, disk, clock, wanted, is_fixed: count.is_fixed, drives };
         keeper.tell();
         keeper
     }
@@ -91,25 +85,20 @@ impl Keeper {
         self.wanted.load(Ordering::Relaxed)
     }
 
-    /// The cluster has these drives now, in this process and in others, and so many replicas are to be on them.
-    pub(crate) fn spread(&self, sites: Vec<Site>, wanted: usize) {
+    /// The cluster has the drives of `layout` now, in this process and in others. So many replicas are to be on `sites`.
+    pub(crate) fn spread(&self, layout: &Layout, sites: Vec<Site>, wanted: usize) {
         self.wanted.store(wanted, Ordering::Relaxed);
         self.raft.set_sites(sites);
+        self.drives().set_layout(layout.drives.iter().map(|drive| drive.id));
         self.tell();
     }
 
     /// Moves replicas off the drives that are leaving `layout` or have left it, and onto faster ones, and adapts
     /// their number. For a machine without peers.
     pub(crate) fn follow(&self, layout: &Layout) {
-        if !self.is_fixed {
-            self.wanted.store(recommended(layout.drives.len()), Ordering::Relaxed);
-        }
-        self.raft.set_sites(layout.drives.iter().filter_map(|it| site_of(layout, it)).collect());
-        // A lost drive that has left the layout never returns, so its replica must not keep its vote.
-        let mut places = self.places.lock().unwrap_or_else(PoisonError::into_inner);
-        places.retain(|drive, place| place.is_some() || layout.drive(*drive).is_some());
-        drop(places);
-        self.tell();
+        let wanted = if self.is_fixed { self.wanted() } else { recommended(layout.drives.len()) };
+        let sites = layout.drives.iter().filter_map(|it| site_of(layout, it));
+        self.spread(layout, sites.collect(), wanted);
     }
 
     /// The place of this drive, which is made anew, is to have a replica again.
@@ -124,7 +113,7 @@ impl Keeper {
 
     /// A drive is no longer there, and neither is what it had.
     pub fn lost(&self, drive: DriveId) {
-        self.places.lock().unwrap_or_else(PoisonError::into_inner).insert(drive, None);
+        self.drives().lose(drive);
         self.tell();
     }
 
@@ -132,6 +121,7 @@ impl Keeper {
     /// which may still be running on files that have no names any more.
     pub(crate) fn came(self: &Arc<Self>, drive: DriveId, node: NodeId, path: &Path) {
         let (keeper, path) = (self.clone(), path.to_owned());
+        let arrival = self.drives().begin_arrival(drive);
         tokio::spawn(async move {
             let clock = &keeper.clock;
             let until = clock.monotonic() + PATIENCE;
@@ -139,19 +129,20 @@ impl Keeper {
                 clock.sleep(LOOK).await;
             }
             // An old image of the drive can be from before it had a replica. A drive in service is no empty mount point.
-            if keeper.lacks_replica(drive, node, &path).await {
+            let lacks_replica = keeper.lacks_replica(drive, node, &path).await;
+            let mut drives = keeper.drives();
+            if drives.end_arrival(arrival, node, path) && lacks_replica {
                 keeper.replace(drive);
             }
-            let mut places = keeper.places.lock().unwrap_or_else(PoisonError::into_inner);
-            places.insert(drive, Some((node, path)));
-            drop(places);
+            drop(drives);
             keeper.tell();
         });
     }
 
     async fn lacks_replica(&self, drive: DriveId, node: NodeId, path: &Path) -> bool {
         let place = Place { drive, node, dir: replica_dir(path), disk: self.disk.clone() };
-        let looked = on_thread("replica-look", move || is_vacant(place));
+        let raft = self.raft.clone();
+        let looked = on_thread("replica-look", move || raft.is_vacant(&place));
         matches!(runtime::timeout(&*self.clock, PATIENCE, looked).await, Some(Ok(true)))
     }
 
@@ -161,18 +152,19 @@ impl Keeper {
         self.raft.status().await.is_ok_and(|status| status.members.iter().any(is_it))
     }
 
+    fn drives(&self) -> MutexGuard<'_, OwnDrives> {
+        self.drives.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn tell(&self) {
-        let places = self.places.lock().unwrap_or_else(PoisonError::into_inner);
-        let place = |(drive, place): (&DriveId, &Option<(NodeId, PathBuf)>)| {
-            let (node, path) = place.as_ref()?;
-            let dir = replica_dir(path);
-            Some(Place { drive: *drive, node: *node, dir, disk: self.disk.clone() })
-        };
-        let away = places.iter().filter(|(_, place)| place.is_none()).map(|(drive, _)| *drive);
-        self.raft.set_places(
-            places.iter().filter_map(place).collect(),
-            away.collect(),
-            self.wanted(),
-        );
+        // The lock keeps an older state from overtaking a newer one.
+        let drives = self.drives();
+        let places = drives.in_service().map(|(drive, node, path)| Place {
+            drive,
+            node,
+            dir: replica_dir(path),
+            disk: self.disk.clone(),
+        });
+        self.raft.set_places(places.collect(), drives.awaited().collect(), self.wanted());
     }
 }

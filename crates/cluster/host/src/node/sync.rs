@@ -73,7 +73,7 @@ impl ClusterSync {
         let candidates = layout.drives.iter().filter(takes_replicas);
         let (drives, sites): (Vec<_>, Vec<_>) =
             candidates.filter_map(|drive| Some((drive, site_of(layout, drive)?))).unzip();
-        keeper.spread(sites, voters(drives, self.replicas));
+        keeper.spread(layout, sites, voters(drives, self.replicas));
     }
 }
 

@@ -150,7 +150,8 @@ fn an_offline_voter_does_not_delay_the_removal_of_another() {
         world.picture.sites = sites(1..=3);
         world.picture.away.insert(DriveId::new(offline));
         world.settle();
-        assert_eq!(world.voting_drives(), [1, 2, 3, offline], "without {removed}");
+        // Four drives have three voters, and the three that are up tolerate a further loss.
+        assert_eq!(world.voting_drives(), [1, 2, 3], "without {removed}");
     }
 }
 
@@ -327,6 +328,18 @@ fn nobody_goes_because_another_is_away() {
     world.picture.up.remove(&id(5, 1));
     world.settle();
     assert!(world.steps.is_empty(), "{:?}", world.steps);
+}
+
+#[test]
+fn one_that_is_away_goes_first_when_fewer_voters_are_wanted() {
+    let mut world = World::new(5, 5);
+    let away = DriveId::new(5);
+    world.picture.sites.retain(|site| site.drive != away);
+    world.picture.away.insert(away);
+    world.picture.up.remove(&id(5, 1));
+    world.picture.wanted = 3;
+    world.settle();
+    assert_eq!(world.voting_drives(), [1, 2, 3]);
 }
 
 /// Drives 1 to 4 are in the first machine, 5 to 8 in the second, and so on.

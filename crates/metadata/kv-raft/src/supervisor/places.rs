@@ -25,6 +25,8 @@ pub(super) struct Sight {
     pub(super) found: Found,
     /// Incarnations that were set aside from there.
     pub(super) aside: Vec<u64>,
+    /// Whether the drive was there after the look.
+    pub(super) is_mounted: bool,
 }
 
 /// A replica that is being opened.
@@ -48,6 +50,7 @@ impl Supervisor {
             let look = move || Sight {
                 found: setup.found_at(&place),
                 aside: identity::set_aside_from(&place),
+                is_mounted: (setup.options.is_mounted)(&place),
             };
             (drive, look)
         };
@@ -88,7 +91,8 @@ impl Supervisor {
         let made = self.errands.one(drive, DO_PATIENCE, make).await;
         let made = made.unwrap_or_else(|| Err(HANGS.to_owned()))?;
         self.shared.placement.lock().granted.remove(&drive);
-        self.sights.insert(drive, Sight { found: Found::Replica(made), aside: Vec::new() });
+        let sight = Sight { found: Found::Replica(made), aside: Vec::new(), is_mounted: true };
+        self.sights.insert(drive, sight);
         self.shared.bell.notify_one();
         Ok(())
     }
@@ -107,7 +111,8 @@ impl Supervisor {
                 tracing::warn!(replica = %id, why, aside = %aside.display(), "a lost metadata replica was set aside");
                 self.shared.troubles.lock().insert(place.drive, why.to_owned());
                 let aside = vec![id.incarnation];
-                self.sights.insert(place.drive, Sight { found: Found::Nothing, aside });
+                let sight = Sight { found: Found::Nothing, aside, is_mounted: true };
+                self.sights.insert(place.drive, sight);
             }
             Err(error) => {
                 self.trouble(place.drive, format!("{why}; it cannot be set aside: {error}"));
@@ -168,6 +173,12 @@ impl Supervisor {
         self.opening.remove(&place.drive);
         match opened {
             Ok(Ok(replica)) => {
+                // It must never be among the open ones: it would lead, and answer reads with its old records.
+                if let Some(why) = self.shared.refute_sole_voter(&replica).await {
+                    self.shared.setup.fence.report(id, why.clone());
+                    self.stop(&replica).await;
+                    return self.set_aside(place, id, &why).await;
+                }
                 tracing::info!(replica = %id, "a metadata replica is open");
                 let is_first = self.shared.open_replicas().is_empty();
                 self.shared.take_in(replica.clone());

@@ -132,6 +132,31 @@ async fn an_old_copy_of_a_directory_is_found_out() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn an_old_sole_voter_that_returns_beside_open_replicas_is_set_aside() {
+    let bed = Bed::new(2);
+    let options =
+        RaftOptions { wanted: 1, places: vec![bed.place(0).clone()], ..bed.options.clone() };
+    let store = Raft::create(options, Runtime::real()).await.expect("is made");
+    open_session(&store).await;
+    must(&store, 1, put("/a", b"old")).await;
+    let image = bed.disks[0].fork(1);
+    let old = leader(&store).expect("there is a leader");
+    store.set_places(vec![bed.place(1).clone()], BTreeSet::new(), 1);
+    expelled(&store, old).await;
+    until("the old replica has stopped", async || store.shared.replica(old).is_none()).await;
+    must(&store, 2, put("/a", b"new")).await;
+    // As after restarts of all who knew it.
+    store.shared.setup.fence.forget(old);
+
+    bed.wipe(0);
+    let returned = Place { disk: Arc::new(image), ..bed.place(0).clone() };
+    store.set_places(vec![returned.clone(), bed.place(1).clone()], BTreeSet::new(), 1);
+    until("it is set aside", async || !Raft::set_aside(&returned).is_empty()).await;
+    assert_eq!(value(&store, "/a").await.as_deref(), Some(&b"new"[..]));
+    close(&store).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn one_that_is_left_begins_again_when_it_is_forced_to() {
     let dir = soak::scratch();
     let mut options = real(dir.path(), 3);
