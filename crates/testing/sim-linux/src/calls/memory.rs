@@ -20,10 +20,17 @@ impl Call<'_> {
         let source = if is_anonymous { None } else { Some(self.object(descriptor)?) };
         let kernel = &mut *self.kernel;
         let space = &mut kernel.processes[self.process.0].image.as_mut().expect("it runs").space;
-        let address = if flags & libc::MAP_FIXED != 0 { wanted } else { space.reserve(len) };
+        let address = match source {
+            _ if flags & libc::MAP_FIXED != 0 => wanted,
+            Some(_) => space.reserve_for_file(len),
+            None => space.reserve(len),
+        };
         match source.map(|id| &kernel.objects[id].kind) {
             Some(ObjectKind::RealFile { file, .. }) => {
                 space.map(address, len, protection, Some(file), offset);
+                if protection & libc::PROT_EXEC != 0 {
+                    space.prefer_huge_pages(address, len);
+                }
             }
             None | Some(ObjectKind::Null) => space.map_zeros(address, len, protection),
             Some(_) => panic!("a mapping of a simulated file has no model"),

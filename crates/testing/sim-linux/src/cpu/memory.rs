@@ -6,6 +6,7 @@ use std::os::fd::AsRawFd as _;
 use libc::c_int;
 
 pub(crate) const PAGE_BYTES: u64 = 4096;
+const HUGE_PAGE_BYTES: u64 = 2 << 20;
 /// The number of guests that can run at once.
 pub(crate) const WINDOWS: u64 = 60;
 const WINDOW_BYTES: u64 = 1 << 40;
@@ -111,6 +112,16 @@ impl AddressSpace {
         address
     }
 
+    /// An address for all segments of a file. A large program's code then fits huge pages, if the linker has put it one
+    /// page further in memory than in the file, as LLD does.
+    pub(crate) fn reserve_for_file(&mut self, len: u64) -> u64 {
+        if len < 16 * HUGE_PAGE_BYTES {
+            return self.reserve(len);
+        }
+        let address = self.reserve(len + 2 * HUGE_PAGE_BYTES);
+        (address + PAGE_BYTES).next_multiple_of(HUGE_PAGE_BYTES) - PAGE_BYTES
+    }
+
     /// Maps `len` bytes of zeros.
     pub(crate) fn allocate(&mut self, len: u64) -> u64 {
         let address = self.reserve(len);
@@ -153,6 +164,15 @@ impl AddressSpace {
         self.window.check(address, len);
         // SAFETY: as for `map`.
         unsafe { libc::mprotect(address as _, len as usize, protection) == 0 }
+    }
+
+    /// Spares a tenth of the real time if the range has code. A system that refuses works all the same.
+    pub(crate) fn prefer_huge_pages(&self, address: u64, len: u64) {
+        self.window.check(address, len);
+        for advice in [libc::MADV_HUGEPAGE, libc::MADV_COLLAPSE] {
+            // SAFETY: as for `map`.
+            unsafe { libc::madvise(address as _, len as usize, advice) };
+        }
     }
 
     /// Gives pages back; they read as zeros afterwards.
