@@ -3,10 +3,11 @@
 use std::ops::Range;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::{Args, Parser};
 
-use crate::play;
+use crate::play::{self, TimedCommand};
 use crate::search::SeedSearch;
 
 /// Plays simulated clusters, and prints the seeds that break a promise.
@@ -30,6 +31,10 @@ struct SimulatorFlags {
     /// With --seed, also print the servers' logs and the failed requests. That does not change the run.
     #[arg(long)]
     log: bool,
+    /// With --seed, run this command on all machines at that simulated second, such as '90=log level debug'. The run
+    /// changes only from then on.
+    #[arg(long, value_name = "SECOND=COMMAND", value_parser = timed_command, requires = "seed")]
+    at: Vec<TimedCommand>,
     /// With --seed, print no timeline, and the outcome as a last line of JSON.
     #[arg(long)]
     json: bool,
@@ -67,6 +72,13 @@ fn variable(text: &str) -> Result<(String, String), String> {
     Ok((name.to_owned(), value.to_owned()))
 }
 
+fn timed_command(text: &str) -> Result<TimedCommand, String> {
+    let (second, line) = text.split_once('=').ok_or("write SECOND=COMMAND")?;
+    let second: f64 = second.parse().map_err(|_| format!("{second} is no number"))?;
+    let at = Duration::try_from_secs_f64(second).map_err(|error| error.to_string())?;
+    Ok(TimedCommand { at, line: line.to_owned() })
+}
+
 fn range(text: &str) -> Result<Range<u64>, String> {
     let parse = |number: &str| number.parse::<u64>().map_err(|error| error.to_string());
     let (first, end) = text.split_once("..").ok_or("write FIRST..END")?;
@@ -97,7 +109,7 @@ pub fn main() -> ExitCode {
                 (false, false) => play::PrintLevel::Timeline,
                 (_, true) => play::PrintLevel::Logs,
             };
-            let outcome = match play::run(seed, programs, detail) {
+            let outcome = match play::run(seed, programs, flags.at, detail) {
                 Ok(outcome) => outcome,
                 Err(error) => {
                     eprintln!("This machine cannot run the simulator: {error}");

@@ -6,7 +6,7 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use futures::channel::mpsc;
-use futures::future::{Either, join_all, select};
+use futures::future::{join_all, select};
 use futures::{FutureExt as _, StreamExt as _};
 use serde::{Deserialize, Serialize};
 use sim_linux::{Dice, World};
@@ -36,6 +36,13 @@ pub(crate) enum PrintLevel {
     Logs,
 }
 
+/// A command of the person who examines a seed.
+#[derive(Clone)]
+pub(crate) struct TimedCommand {
+    pub(crate) at: Duration,
+    pub(crate) line: String,
+}
+
 #[derive(Serialize, Deserialize)]
 pub(crate) struct RunOutcome {
     seed: u64,
@@ -50,15 +57,21 @@ pub(crate) struct RunOutcome {
     fingerprint: String,
 }
 
-pub(crate) fn run(seed: u64, programs: ProgramFiles, detail: PrintLevel) -> io::Result<RunOutcome> {
+pub(crate) fn run(
+    seed: u64,
+    programs: ProgramFiles,
+    commands: Vec<TimedCommand>,
+    detail: PrintLevel,
+) -> io::Result<RunOutcome> {
     let dice = Dice::new(seed);
     World::run(dice.split(), plan::draw_scheduling(&dice), async move |world: World| {
         let (sender, mut findings) = mpsc::unbounded();
         let timeline = Timeline::new(world.clone(), detail);
         let site = Site::new(world.clone(), dice, timeline, programs, sender);
-        let finding = match select(findings.next(), play(&site).boxed_local()).await {
-            Either::Left((finding, _)) => finding,
-            Either::Right((verdict, _)) => verdict.err(),
+        let finding = futures::select_biased! {
+            finding = findings.next() => finding,
+            verdict = play(&site).boxed_local().fuse() => verdict.err(),
+            never = run_in_time(&site, &commands).boxed_local().fuse() => never,
         };
         let seconds = world.now().as_secs();
         if finding.is_some() && detail >= PrintLevel::Timeline {
@@ -85,9 +98,23 @@ async fn print_status(site: &Site) {
     }
     let server = site.running_server();
     for line in ["status", "drive list", "meta status"] {
-        let CommandOutput { output, errors, .. } = server.run(site, line).await;
-        println!("{server}$ {line}\n{output}{errors}");
+        print_command(site, &server, line).await;
     }
+}
+
+async fn print_command(site: &Site, server: &Server, line: &str) {
+    let CommandOutput { output, errors, .. } = server.run(site, line).await;
+    println!("{server}$ {line}\n{output}{errors}");
+}
+
+/// Never returns.
+async fn run_in_time<T>(site: &Site, commands: &[TimedCommand]) -> T {
+    let run = async |command: &TimedCommand| {
+        site.sleep(command.at).await;
+        join_all(site.servers().iter().map(|it| print_command(site, it, &command.line))).await;
+    };
+    join_all(commands.iter().map(run)).await;
+    std::future::pending().await
 }
 
 async fn play(site: &Rc<Site>) -> Checked {

@@ -10,9 +10,11 @@ const fn path(name: &'static str, sign: &'static str) -> RarePath {
     RarePath { name, sign }
 }
 
+pub(crate) const REENCODING: &str = "a blob is encoded again";
+
 #[rustfmt::skip]
 pub(crate) const RARE_PATHS: &[RarePath] = &[
-    path("a blob is encoded again", "a blob was encoded again"),
+    path(REENCODING, "a blob was encoded again"),
     path("a blob is written again for fewer drives", "it is written again for those that are left"),
     path("a commit has an unknown outcome", "the outcome of a batch is unknown"),
     path("a commit's outcome stays unknown after all repetitions", "the outcome of a commit is not known"),

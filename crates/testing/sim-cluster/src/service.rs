@@ -122,17 +122,21 @@ pub(crate) async fn watch_readiness(
         if is_due && !weather.is_calm() && weather.is_clear_cut() && is_damage_known() {
             checked = Some(changed_at);
             let _frozen = weather.freeze(NOTICE_TIME).await;
-            clients.if_working(check(site, clients, ServiceDemand::Ready)).await?;
+            let keys = clients.sample_of_objects();
+            clients.if_working(check(site, clients, &keys, ServiceDemand::Ready)).await?;
         }
     }
     Ok(())
 }
 
-/// Sends requests to all running machines until they meet `demand`.
-pub(crate) async fn check(site: &Site, clients: &Clients, demand: ServiceDemand) -> Checked {
+/// Sends requests to all running machines until they meet `demand`. It reads the objects of `keys`.
+pub(crate) async fn check(
+    site: &Site,
+    clients: &Clients,
+    keys: &[String],
+    demand: ServiceDemand,
+) -> Checked {
     let deadline = site.world.now() + RECOVERY_TIME;
-    let keys = clients.sample_of_objects();
-    let keys = &keys[..];
     loop {
         let is_last = site.world.now() >= deadline;
         let running = site.servers().into_iter().filter(|server| server.is_running());

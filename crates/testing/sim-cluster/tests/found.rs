@@ -116,3 +116,13 @@ fn a_damaged_blob_is_not_lost_while_a_machine_is_away() {
 fn a_permitted_stop_does_not_race_with_the_second_voter() {
     replay(51148);
 }
+
+#[test]
+fn a_lost_drive_that_was_removed_keeps_no_vote_among_peers() {
+    replay(54140);
+}
+
+#[test]
+fn a_read_finds_a_shard_that_has_left_a_hanging_drive() {
+    replay(54256);
+}

@@ -61,7 +61,10 @@ impl Operator<'_> {
                 _ => "a loss is permitted during a fault",
             });
         }
-        service::check(self.site, self.clients, demand).await?;
+        // A machine cannot know that one of the shards within its reach has rotted.
+        let is_damage_hidden = loss.is_none() && self.rotten_drive().is_some();
+        let keys = if is_damage_hidden { Vec::new() } else { self.clients.sample_of_objects() };
+        service::check(self.site, self.clients, &keys, demand).await?;
         Ok(loss)
     }
 
@@ -233,12 +236,7 @@ impl Operator<'_> {
                 site.timeline.count("a drive rots while it serves");
                 site.owner(&drive).admin(site, Request::new("POST", "/workers/scrub/run")).await;
             }
-            PermittedLoss::Drives(drives) => {
-                // The fate of one drive may be that of its machine.
-                for drive in drives.into_iter().filter(|it| site.owner(it).is_in_service()) {
-                    self.settle_drive(drive).await?;
-                }
-            }
+            PermittedLoss::Drives(drives) => self.settle_drives(drives).await?,
             PermittedLoss::Machines(servers) => {
                 for (server, outage) in servers {
                     self.settle_machine(server, outage).await?;

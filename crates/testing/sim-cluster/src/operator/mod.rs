@@ -57,6 +57,7 @@ pub(crate) struct Operator<'a> {
     rotten: RefCell<Option<Rc<Drive>>>,
     /// Drives that have left the cluster, and are still plugged in.
     removed: RefCell<Vec<Rc<Drive>>>,
+    machine_removed_at: Cell<Option<Duration>>,
     is_finalized: Cell<bool>,
 }
 
@@ -76,6 +77,7 @@ impl<'a> Operator<'a> {
             backup: RefCell::default(),
             rotten: RefCell::default(),
             removed: RefCell::default(),
+            machine_removed_at: Cell::default(),
             is_finalized,
         }
     }
@@ -118,6 +120,14 @@ impl<'a> Operator<'a> {
     }
 
     async fn carry_out(&self, job: OperatorJob) -> Checked {
+        // These jobs would otherwise go on to wait for a machine that was replaced meanwhile.
+        let picks_machine = matches!(
+            job,
+            OperatorJob::AddDrive | OperatorJob::RetireDrives | OperatorJob::RetireMachine
+        );
+        if picks_machine && self.has_rotten_machine() {
+            self.replace_rotten_drive().await?;
+        }
         match job {
             OperatorJob::AddDrive => self.add_drive().await?,
             OperatorJob::RetireDrives => self.retire_drives().await?,
@@ -166,6 +176,7 @@ impl<'a> Operator<'a> {
                 Err(why) => why,
             };
             if self.weather.has_ended()
+                && self.weather.is_calm()
                 && world.now() > *deadline.get_or_insert(world.now() + STEP_TIME)
             {
                 let evidence =
@@ -233,6 +244,9 @@ impl<'a> Operator<'a> {
                 return Err(response.to_string());
             }
             self.site.timeline.step(format_args!("{server}: POST {path}, forced: {is_forced}"));
+            if matches!(removal, Removal::Machine(..)) {
+                self.machine_removed_at.set(Some(self.site.world.now()));
+            }
             Ok(())
         })
         .await
@@ -246,6 +260,7 @@ fn has_problem(health: &Value, words: &str) -> bool {
 }
 
 /// By its id.
+#[derive(Clone, Copy)]
 enum Removal<'a> {
     Drive(&'a str),
     /// With its server, if that still runs.

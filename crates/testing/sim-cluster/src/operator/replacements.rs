@@ -11,27 +11,40 @@ use crate::service::NOTICE_TIME;
 use crate::site::{Drive, Outage, Server, StopKind};
 
 impl Operator<'_> {
-    /// Decides the fate of an unplugged drive.
-    pub(super) async fn settle_drive(&self, drive: Rc<Drive>) -> Checked {
+    /// Decides the fates of unplugged drives.
+    pub(super) async fn settle_drives(&self, drives: Vec<Rc<Drive>>) -> Checked {
+        // The fate of one drive may be that of its machine.
+        let has_machine = |drive: &&Rc<Drive>| self.site.owner(drive).is_in_service();
+        // A start may wait for every disk, so all are plugged in before the wait for a replacement.
+        for drive in drives.iter().filter(has_machine) {
+            self.settle_drive(drive).await?;
+        }
+        for drive in drives.iter().filter(has_machine).filter(|it| it.is_accepted_empty.get()) {
+            self.await_replacement(drive).await?;
+        }
+        Ok(())
+    }
+
+    async fn settle_drive(&self, drive: &Rc<Drive>) -> Checked {
         let site = self.site;
-        let server = site.owner(&drive);
+        let server = site.owner(drive);
         let snapshot = drive.snapshot.borrow().clone();
         let mut scrubs = false;
         let fate = match (self.dice.index(8), snapshot) {
-            (0 | 1, _) => return self.replace_drive(&drive).await,
-            (2, _) if server.drives().len() > 1 && site.drives().len() > self.drives_min() => {
-                let id = self.look_up(&drive, "id").await?;
-                self.remove(Removal::Drive(&id), true).await?;
-                server.discard_drive(site, &drive);
+            (0 | 1, _) => {
+                self.insert_empty_disk(drive);
                 return Ok(());
             }
-            (3 | 4, Some(snapshot)) => {
-                site.world.restore_disk(drive.disk(), snapshot);
-                site.had_rollback.set(true);
-                "a drive returns in an earlier state"
+            (2, _) if server.drives().len() > 1 && site.drives().len() > self.drives_min() => {
+                let id = self.look_up(drive, "id").await?;
+                self.remove(Removal::Drive(&id), true).await?;
+                self.note_destruction();
+                server.discard_drive(site, drive);
+                return Ok(());
             }
+            (3 | 4, Some(snapshot)) => return self.roll_back_drive(drive, snapshot).await,
             (5, _) if self.rotten_drive().is_none() => {
-                self.rot(&drive);
+                self.rot(drive);
                 scrubs = self.dice.happens(0.5);
                 "a drive returns with flipped bits"
             }
@@ -57,6 +70,8 @@ impl Operator<'_> {
             files.retain(|it| {
                 it.allocated_bytes > 0 && !(spares_metadata && it.path.starts_with("/meta"))
             });
+            // Health cannot speak for a write that is under way. The next fault may take its only spare shard.
+            files.retain(|it| !it.path.starts_with("/temp/"));
             let Some(file) = self.dice.pick(files) else {
                 break;
             };
@@ -66,15 +81,25 @@ impl Operator<'_> {
         self.rotten.replace(Some(drive.clone()));
     }
 
-    /// Puts an empty disk in place of an unplugged one.
+    /// Puts an empty disk in place of an unplugged one, and waits until it is a drive.
     pub(super) async fn replace_drive(&self, drive: &Rc<Drive>) -> Checked {
+        self.insert_empty_disk(drive);
+        self.await_replacement(drive).await
+    }
+
+    fn insert_empty_disk(&self, drive: &Drive) {
         let site = self.site;
-        let server = site.owner(drive);
         site.timeline.step(format_args!("{drive} gets an empty disk"));
         site.timeline.count("a drive is replaced");
+        self.note_destruction();
         drive.exchange(site);
         drive.is_accepted_empty.set(true);
         drive.plug_in(site);
+    }
+
+    async fn await_replacement(&self, drive: &Rc<Drive>) -> Checked {
+        let site = self.site;
+        let server = site.owner(drive);
         let goal = format!("for the replacement of {drive}");
         let has_identity = self.until(&goal, async || {
             if site.world.read_file(server.machine, &format!("{drive}/drive.json")).is_some() {
@@ -96,6 +121,7 @@ impl Operator<'_> {
         let drives = server.drives();
         site.timeline.step(format_args!("{server} is destroyed"));
         site.timeline.count("a machine is replaced");
+        self.note_destruction();
         server.scrap(site);
         let id = self.look_up(&drives[0], "node").await?;
         self.join(drives.len()).await?;
@@ -140,7 +166,14 @@ impl Operator<'_> {
     /// The drive with flipped bits, unless it has left.
     pub(crate) fn rotten_drive(&self) -> Option<Rc<Drive>> {
         let rotten = self.rotten.borrow().clone()?;
-        self.site.drives().into_iter().find(|drive| Rc::ptr_eq(drive, &rotten))
+        let is_removed = self.removed.borrow().iter().any(|drive| Rc::ptr_eq(drive, &rotten));
+        self.site.drives().into_iter().find(|drive| Rc::ptr_eq(drive, &rotten) && !is_removed)
+    }
+
+    /// Whether the replacement of the drive with flipped bits may end with that of its machine.
+    pub(super) fn has_rotten_machine(&self) -> bool {
+        let is_only_disk = |drive: Rc<Drive>| self.site.owner(&drive).drives().len() == 1;
+        !self.site.plan.has_own_meta && self.rotten_drive().is_some_and(is_only_disk)
     }
 
     /// Replaces the drive with flipped bits, if there is one.

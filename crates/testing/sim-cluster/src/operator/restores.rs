@@ -3,12 +3,15 @@
 use std::ops::Range;
 
 use futures::future::join_all;
+use serde_json::Value;
 
-use super::Operator;
-use crate::Checked;
+use super::{Operator, Removal};
 use crate::clients::ClientState;
 use crate::ledger::Moment;
-use crate::site::StopKind;
+use crate::rare_paths::REENCODING;
+use crate::service::NOTICE_TIME;
+use crate::site::{Server, StopKind};
+use crate::{Checked, Finding};
 
 const FILE: &str = "/backups/restored";
 
@@ -16,6 +19,8 @@ pub(super) struct SavedBackup {
     bytes: Vec<u8>,
     made: Range<Moment>,
     is_finalized: bool,
+    /// How many blobs had been encoded again before it.
+    reencodings: u64,
 }
 
 impl Operator<'_> {
@@ -36,6 +41,7 @@ impl Operator<'_> {
         let file = format!("/backups/{}", ledger.serial());
         self.clients.rush().await;
         let began = ledger.now();
+        let reencodings = self.reencodings();
         if self.run(&server, &format!("meta backup {file}")).await.is_success {
             let bytes = self.site.world.read_file(server.machine, &file).unwrap_or_default();
             let is_finalized = self.is_finalized.get();
@@ -43,8 +49,19 @@ impl Operator<'_> {
                 bytes,
                 made: began..ledger.now(),
                 is_finalized,
+                reencodings,
             }));
         }
+    }
+
+    /// Gives up the backup if the disk that is destroyed now may have held its last shards. Health does not count the
+    /// blobs that were encoded again since, as docs/operate/health.md says.
+    pub(super) fn note_destruction(&self) {
+        self.backup.borrow_mut().take_if(|backup| backup.reencodings != self.reencodings());
+    }
+
+    fn reencodings(&self) -> u64 {
+        self.site.timeline.counts().get(REENCODING).copied().unwrap_or(0)
     }
 
     async fn restore(&self, backup: SavedBackup) -> Checked {
@@ -53,6 +70,8 @@ impl Operator<'_> {
         let frozen = self.weather.freeze_when_calm().await;
         site.timeline.step("the clients and all machines stop for a restore");
         self.clients.set_state(ClientState::Waiting).await;
+        let settled_at = self.machine_removed_at.get().map(|at| at.max(self.weather.changed_at()));
+        let is_removal_fresh = settled_at.is_some_and(|at| site.world.now() < at + NOTICE_TIME);
         let servers = site.servers();
         let outages: Vec<_> = servers.iter().map(|it| it.stop(site, StopKind::Terminate)).collect();
         join_all(servers.iter().map(|server| server.stopped(site))).await;
@@ -62,7 +81,7 @@ impl Operator<'_> {
         site.world.write_file(first.machine, FILE, &backup.bytes);
         let restored = self.run(first, &format!("meta restore {FILE} --yes")).await;
         if !restored.is_success {
-            return Err(crate::Finding::new("a backup can be restored", restored.errors));
+            return Err(Finding::new("a backup can be restored", restored.errors));
         }
         site.timeline.count("a backup is restored");
         self.clients.ledger.roll_back(backup.made)?;
@@ -72,17 +91,43 @@ impl Operator<'_> {
         }
         drop(frozen);
 
-        self.insist(Some(first), "recover --yes").await?;
+        while let Some(id) = self.recover(first).await? {
+            if !is_removal_fresh {
+                return Err(Finding::new("a restore bans the machines that have left", id));
+            }
+            site.timeline.count("a restore brings back a machine that has just left");
+            self.remove(Removal::Machine(&id, None), true).await?;
+        }
         self.clients.set_state(ClientState::Working).await;
         self.insist(Some(first), "meta reconcile --yes").await?;
         self.take_snapshots().await;
         Ok(())
     }
 
+    /// Repeats `recover`. Returns early with the id of a machine that it waits for, and that no longer exists.
+    async fn recover(&self, server: &Server) -> Checked<Option<String>> {
+        let site = self.site;
+        self.until("for `recover --yes`", async || {
+            let result = self.run(server, "recover --yes").await;
+            if result.is_success {
+                return Ok(None);
+            }
+            let said = result.errors + &result.output;
+            let urls: Vec<_> = site.servers().iter().map(|it| it.node_url(site)).collect();
+            let nodes = server.ask(site, "/v1/nodes").await;
+            let exists = |node: &Value| urls.contains(&node["urls"][0].as_str().map(str::to_owned));
+            let gone = nodes.as_array().into_iter().flatten().filter(|node| !exists(node));
+            let mut ids = gone.filter_map(|node| node["id"].as_str());
+            let awaited = ids.find(|id| said.contains(&format!("machine {id}")));
+            awaited.map(|id| Some(id.to_owned())).ok_or(said)
+        })
+        .await
+    }
+
     /// Lets the collector have what backups keep.
     pub(crate) async fn remove_holds(&self) -> Checked {
         let holds = self.insist(None, "meta holds --json").await?;
-        let holds: serde_json::Value = serde_json::from_str(&holds).unwrap_or_default();
+        let holds: Value = serde_json::from_str(&holds).unwrap_or_default();
         for hold in holds["holds"].as_array().or(holds.as_array()).into_iter().flatten() {
             self.insist(
                 None,

@@ -7,7 +7,7 @@ use sim_linux::{DiskId, DiskImage};
 
 use super::Operator;
 use crate::Checked;
-use crate::site::{Outage, Server};
+use crate::site::{Drive, Outage, Server};
 
 /// The time in which a machine that has started on an old image meets the others.
 const MEETING_TIME: Duration = Duration::from_secs(10);
@@ -48,23 +48,56 @@ impl Operator<'_> {
         images_of(server).is_some()
     }
 
-    /// Starts a machine that is off from its snapshots. One that may hold a majority of the metadata replicas must reach the
-    /// others then, as docs/operate/health.md demands.
+    /// Starts a machine that is off from its snapshots.
     pub(super) async fn roll_back_machine(&self, server: &Rc<Server>, outage: Outage) -> Checked {
         let site = self.site;
         let leads_alone = server.may_snapshot_lead_alone.get();
-        let calm = if leads_alone { Some(self.weather.freeze_when_calm().await) } else { None };
-        for (disk, image) in images_of(server).into_iter().flatten() {
-            site.world.restore_disk(disk, image);
-        }
-        site.had_rollback.set(true);
         let fate = match leads_alone {
             true => "a machine returns in a state in which it may lead alone",
             false => "a machine returns in an earlier state",
         };
-        site.timeline.step(format_args!("{fate}: {server}"));
-        site.timeline.count(fate);
-        server.end_outage(site, outage);
+        let restore = || {
+            for (disk, image) in images_of(server).into_iter().flatten() {
+                site.world.restore_disk(disk, image);
+            }
+            site.timeline.step(format_args!("{fate}: {server}"));
+            site.timeline.count(fate);
+            server.end_outage(site, outage);
+        };
+        self.roll_back(server, leads_alone, restore).await
+    }
+
+    /// Plugs a drive in with the content of `image`.
+    pub(super) async fn roll_back_drive(&self, drive: &Drive, image: DiskImage) -> Checked {
+        const FATE: &str = "a drive returns in an earlier state";
+        let site = self.site;
+        let server = site.owner(drive);
+        // A server that has ended meanwhile starts on this image alone.
+        let has_ended = !server.is_running() || server.refusal().is_some();
+        let is_whole_machine = has_ended && server.drives().len() == 1;
+        let restore = || {
+            site.world.restore_disk(drive.disk(), image);
+            site.timeline.step(format_args!("{FATE}: {drive}"));
+            site.timeline.count(FATE);
+            drive.plug_in(site);
+        };
+        self.roll_back(&server, is_whole_machine && server.may_snapshot_lead_alone.get(), restore)
+            .await
+    }
+
+    /// A machine that may hold a majority of the metadata replicas must reach the others after `restore`, as
+    /// docs/operate/health.md demands.
+    async fn roll_back(
+        &self,
+        server: &Server,
+        leads_alone: bool,
+        restore: impl FnOnce(),
+    ) -> Checked {
+        let site = self.site;
+        let calm = if leads_alone { Some(self.weather.freeze_when_calm().await) } else { None };
+        site.had_rollback.set(true);
+        self.note_destruction();
+        restore();
         if calm.is_some() {
             site.sleep(MEETING_TIME).await;
         }
