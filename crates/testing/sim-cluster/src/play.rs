@@ -328,8 +328,8 @@ async fn collect(site: &Rc<Site>, clients: &Clients, operator: &Operator<'_>) ->
     let deletion = async {
         site.sleep(Duration::from_secs(1)).await;
         delete_all().await?;
-        // No geometry has more parity than data.
-        shrinks_to(2 * LARGE_BYTES).await?;
+        // The widest geometry is 1+2, which a write chooses while only three drives have room.
+        shrinks_to(3 * LARGE_BYTES).await?;
         slowness.end();
         Ok(())
     };

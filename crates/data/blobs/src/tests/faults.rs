@@ -1,5 +1,7 @@
 //! Reads from drives that lost, spoilt or withhold shards.
 
+use runtime::Clock as _;
+
 use super::drives::Faults;
 use super::*;
 
