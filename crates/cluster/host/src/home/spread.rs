@@ -221,7 +221,7 @@ impl MachineFiles {
     ) -> anyhow::Result<()> {
         // A start has read the files from a place that has them.
         let Some(spreader) = self.0.spreader.get() else { return Ok(()) };
-        let (_, sealing) = (spreader.look)();
+        let sealing = (spreader.look)().1;
         if self.use_key(sealing) {
             return Ok(());
         }
