@@ -210,12 +210,13 @@ impl Fetcher {
                     self.judge(&mut pending, now, &mut grid);
                     timer = clock.sleep(next_look(&pending, now));
                     if look_ups.is_empty() && pending.iter().any(|it| it.is_stuck(now)) {
-                        look_ups.extend(self.callbacks.relocate.iter().map(|look_up| look_up(self.id)));
+                        look_ups.extend(self.look_up_aside(now));
                     }
                 }
                 // Concurrent with the reads, which must not wait for the metadata.
-                Some(copies) = look_ups.next() => {
-                    self.follow(copies.unwrap_or_default(), &mut grid);
+                Some(found) = look_ups.next() => {
+                    let copies = self.callbacks.newest_copies(found);
+                    self.follow(copies, &mut grid);
                 }
             }
         }
@@ -418,6 +419,12 @@ impl Fetcher {
         self.follow(copies.unwrap_or_default(), grid)
     }
 
+    /// A look-up that does not hold the shared lock, because the reads may need that while it runs.
+    fn look_up_aside(&self, began: Duration) -> Option<BoxFuture<'static, CopyLookUp>> {
+        let copies = self.callbacks.relocate.as_ref()?(self.id);
+        Some(copies.map(move |copies| CopyLookUp { began, copies }).boxed())
+    }
+
     /// Takes the places of the shards from `copies`. Whether any has moved.
     fn follow(&mut self, copies: Vec<ShardCopy>, grid: &mut Grid) -> bool {
         let mut moved = false;
@@ -475,8 +482,8 @@ impl Fetcher {
             let gone = matches!(shard.out, Some(DamageKind::Away | DamageKind::Failed));
             gone && grid.frame(*index, row).is_none()
         };
-        // Frames that nobody waits for any more may be whole, too.
-        let here = (0..self.shards.len()).filter(|&index| grid.is_coming(index, row)).count();
+        // Frames that were not asked for, or are not awaited any more, may be whole too.
+        let here = (0..self.shards.len()).filter(|&index| grid.may_be_whole(index, row)).count();
         let away = self.shards.iter().enumerate().filter(may_come_back).count();
         let verdict = match here + away >= self.shape.geometry.data() {
             true => ReadError::Unavailable,
@@ -492,6 +499,16 @@ impl Fetcher {
 }
 
 impl Callbacks {
+    /// Keeps `found` if it is the newest look-up, so that an older one cannot move a shard back. Empty if it is of no use.
+    fn newest_copies(&self, found: CopyLookUp) -> Vec<ShardCopy> {
+        // A clone that holds the lock is about to store a result of its own.
+        let Ok(mut last) = self.last_look_up.try_lock() else { return Vec::new() };
+        let is_newest = last.as_ref().is_none_or(|last| last.began <= found.began);
+        let Some(copies) = found.copies.clone().filter(|_| is_newest) else { return Vec::new() };
+        *last = Some(found);
+        copies
+    }
+
     fn is_first_report(&self, copy: ShardCopy) -> bool {
         let mut reported = self.reported.lock();
         let is_first = !reported.contains(&copy);

@@ -132,8 +132,14 @@ impl Grid {
     }
 
     /// Whether a frame is here, or asked for and not lost.
-    pub(crate) fn is_coming(&self, shard: usize, stripe: usize) -> bool {
+    fn is_coming(&self, shard: usize, stripe: usize) -> bool {
         matches!(self.cell(shard, stripe), Cell::Asked | Cell::Here(_))
+    }
+
+    /// Whether a frame is coming, or could still be asked for.
+    pub(crate) fn may_be_whole(&self, shard: usize, stripe: usize) -> bool {
+        let is_untouched = matches!(self.cell(shard, stripe), Cell::Untouched);
+        self.is_coming(shard, stripe) || (is_untouched && self.trust[shard] != Trust::Out)
     }
 
     /// How many frames of a stripe are here.

@@ -87,6 +87,24 @@ async fn any_m_shards_may_be_harmed_in_any_way_and_one_more_is_an_error() {
 }
 
 #[tokio::test]
+async fn a_range_whose_drives_are_away_is_never_called_corrupt() {
+    const FRAME: u64 = 65_536;
+    let bytes = pattern(LEN);
+    for away in subsets(4).filter(|away| away.len() > 1) {
+        let bench = Bench::new("3+1", 4);
+        let blob = bench.write(&bytes).await.expect("healthy drives");
+        away.iter().for_each(|&index| harm(&bench, &blob, blob.copies[index], Harm::Away));
+        for first in 0..3 {
+            for frames in 1..=4 {
+                let read = bench.read(&blob, first * FRAME..(first + frames) * FRAME).await;
+                let error = read.err().unwrap_or(ReadError::Unavailable);
+                assert_eq!(error, ReadError::Unavailable, "{away:?}, {frames} frames from {first}");
+            }
+        }
+    }
+}
+
+#[tokio::test]
 async fn frames_spoilt_here_and_there_are_mended_stripe_by_stripe() {
     // All five shards are damaged, but no stripe has lost more than two frames.
     let bench = Bench::new("3+2", 5);
