@@ -397,16 +397,9 @@ impl Raft {
         self.shared.bell.notify_one();
     }
 
-    /// Whether `place` is sure to hold no replica that counts. One of another history does not while other machines run
-    /// replicas of this one: they would have stopped for a later restore. Blocks.
+    /// Whether `place` is sure to hold no replica. Blocks.
     pub fn is_vacant(&self, place: &Place) -> bool {
-        match self.shared.setup.found_at(place) {
-            Found::Nothing => true,
-            Found::Refused(Refusal::OtherHistory { .. }) => {
-                !self.shared.running_elsewhere().is_empty()
-            }
-            Found::Replica(_) | Found::Refused(_) => false,
-        }
+        self.shared.setup.found_at(place) == Found::Nothing
     }
 
     /// Withdraws [`Raft::replace`], if the drive has no new replica yet.
@@ -579,6 +572,7 @@ fn build(options: RaftOptions, runtime: Runtime, paths: Paths) -> Result<Arc<Sha
         placement: Mutex::new(placement),
         spots: Mutex::default(),
         census: census::Census::default(),
+        running_heard_at: Mutex::default(),
         voters: Mutex::default(),
         troubles: Mutex::default(),
         queue: Queue::new(bounds),

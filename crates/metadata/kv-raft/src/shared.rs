@@ -16,7 +16,7 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, watch};
 
-use super::census::{Census, Holds, Report, Running, Spot};
+use super::census::{Census, FRESH, Holds, Report, Running, Spot};
 use super::fence::Claim;
 use super::ids::{ReplicaId, ReplicaNode};
 use super::lease::Lapse;
@@ -120,6 +120,8 @@ pub(super) struct Shared {
     pub(super) spots: Mutex<Vec<Spot>>,
     /// What other processes say of theirs.
     pub(super) census: Census,
+    /// When another process last told of a replica that runs there.
+    pub(super) running_heard_at: Mutex<Option<Duration>>,
     /// Who votes, as of a log entry that a replica here may lack: whoever was put out is told nothing more by the leader.
     pub(super) voters: Mutex<Option<(u64, BTreeSet<ReplicaId>)>>,
     /// Why there is no open replica at a place that should have one.
@@ -492,6 +494,13 @@ impl Shared {
         spots.iter().filter_map(|spot| spot.running().cloned()).collect()
     }
 
+    /// Whether another process has lately run a replica of this history. Any other history is then a former one, because
+    /// that process would have stopped for a later restore.
+    pub(super) fn is_history_in_use(&self) -> bool {
+        let now = self.setup.runtime.clock.monotonic();
+        self.running_heard_at.lock().is_some_and(|at| at + FRESH >= now)
+    }
+
     /// Whether this replica, here or elsewhere, waits for a disk that does not answer.
     pub(super) fn is_known_to_hang(&self, id: ReplicaId) -> bool {
         match self.replica(id) {
@@ -565,6 +574,10 @@ impl Shared {
         for (id, why) in report.lost.into_iter().filter(|(id, _)| counts(*id)) {
             self.setup.fence.report(id, why);
         }
+        // Questions count too, because a process without a replica asks none.
+        if report.spots.iter().any(|spot| spot.running().is_some()) {
+            *self.running_heard_at.lock() = Some(self.setup.runtime.clock.monotonic());
+        }
         if let Some(asked) = asked {
             if let Some(spot) = report.spots.first() {
                 let now = self.setup.runtime.clock.monotonic();
@@ -582,6 +595,12 @@ impl Shared {
             self.placement.lock().ordered.extend(report.make);
             self.bell.notify_one();
         }
+    }
+
+    /// The leader, if it is in this process.
+    pub(super) fn own_leader(&self) -> Option<Arc<Replica>> {
+        let leader = self.leader.borrow().as_ref().map(|leader| leader.id)?;
+        self.replica(leader)
     }
 
     /// The replica of this process that is read: the leader, or the one that has applied most.

@@ -1,11 +1,12 @@
 //! The task that keeps replicas as they should be: notices those that stopped or are lost, opens what can be
 //! opened again, and carries out what `members.rs` plans, one change at a time. What it decides is there; this only
-//! looks and does. It waits for no disk and for no other process: when one hangs, it is what the others need.
+//! looks and does. Each wait for a disk or another process is bounded: when one hangs, it is what the others need.
 //!
 //! A fresh incarnation replaces a replica that has diverged, stops for damage, or stops three times before the same entry.
 //! This requires that a majority of *all* voters agrees and has passed that entry. A smaller group could not continue
 //! without the replica, and an entry that stops every replica is evidence against the entry, not against a disk.
 
+mod asking;
 mod cramped;
 mod places;
 mod roll_call;
@@ -15,14 +16,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ::types::{DriveId, NodeId};
+use ::types::DriveId;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::{ChangeMembers, Instant as _};
 use runtime::Backoff;
-use tokio::task::JoinSet;
 
 use super::aside;
-use super::census::{FRESH, Holds, Report, Running, Spot};
+use super::census::{FRESH, Holds, Running, Spot};
 use super::compare;
 use super::disks::DiskCalls;
 use super::identity::{self, Found, Peers, Refusal};
@@ -30,9 +30,9 @@ use super::ids::{ReplicaId, ReplicaNode};
 use super::machine::{Cause, Failure};
 use super::members::{Picture, Step};
 use super::options::{Place, Site};
-use super::remote;
 use super::replica::Replica;
 use super::shared::Shared;
+use asking::Asker;
 use places::{Opening, Sight};
 
 /// How often it looks when nobody wakes it.
@@ -47,8 +47,6 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const STOP_PATIENCE: Duration = Duration::from_secs(5);
 /// How long what is known of the others is stored at the end.
 const LAST_PATIENCE: Duration = Duration::from_secs(3);
-/// How long another process may take to say what is at its places.
-const ASK_PATIENCE: Duration = Duration::from_secs(5);
 /// A learner that lacks fewer entries than this has caught up.
 const CAUGHT_UP_ENTRIES: u64 = 256;
 /// How long a voter on a faster drive must be fit to lead before the leader hands over. It outlasts the shutdown of a
@@ -121,9 +119,7 @@ pub(super) struct Supervisor {
     compare_at: Duration,
     comparing: Option<tokio::task::JoinHandle<()>>,
     began: Duration,
-    /// Processes that are being asked, by node.
-    asking: JoinSet<NodeId>,
-    asked: BTreeSet<NodeId>,
+    asker: Arc<Asker>,
     /// Where other processes are to make a replica.
     ordered: BTreeSet<DriveId>,
     /// Members, and since when this process knows them as that.
@@ -149,8 +145,7 @@ impl Supervisor {
             compare_at: now + shared.setup.options.compare_every,
             comparing: None,
             began: now,
-            asking: JoinSet::new(),
-            asked: BTreeSet::new(),
+            asker: Arc::new(Asker::new(shared.clone())),
             ordered: BTreeSet::new(),
             members: BTreeMap::new(),
             outpaced_since: None,
@@ -163,8 +158,13 @@ impl Supervisor {
     pub(super) async fn run(mut self) {
         let shared = self.shared.clone();
         let mut closed = shared.closed.subscribe();
+        let asker = self.asker.clone();
         while !shared.is_closed() {
-            self.turn().await;
+            tokio::select! {
+                biased;
+                () = self.turn() => {}
+                () = asker.keep_asking() => {}
+            }
             tokio::select! {
                 () = shared.bell.notified() => {}
                 () = shared.setup.runtime.clock.sleep(TICK) => {}
@@ -193,7 +193,7 @@ impl Supervisor {
         self.condemn(now);
         self.forgive();
         self.look_at_places().await;
-        self.look_for_lost(now);
+        self.look_for_lost();
         self.remove_lost().await;
         self.open_again(now).await;
         self.make_ordered().await;
@@ -316,8 +316,10 @@ impl Supervisor {
     }
 
     /// Members whose place is empty, or holds another incarnation, are lost.
-    fn look_for_lost(&mut self, now: Duration) {
+    fn look_for_lost(&mut self) {
         let Some(membership) = self.shared.membership() else { return };
+        // Not the start of the turn: questions have been sent since, perhaps before a member came.
+        let now = self.shared.setup.runtime.clock.monotonic();
         let members: BTreeSet<ReplicaId> = membership.nodes().map(|(id, _)| *id).collect();
         self.members.retain(|id, _| members.contains(id));
         for id in &members {
@@ -368,51 +370,11 @@ impl Supervisor {
         }
     }
 
-    /// Asks other processes what is at their places, and tells them of these; waits for nobody.
+    /// Tells the other processes what this turn has found and ordered.
     fn ask_others(&mut self, now: Duration) {
-        while let Some(done) = self.asking.try_join_next() {
-            match done {
-                Ok(node) => drop(self.asked.remove(&node)),
-                // A panic was reported by the panic hook; who it was about is not known.
-                Err(_) => self.asked.clear(),
-            }
-        }
-        let Some(lines) = self.shared.setup.lines.clone() else { return };
-        *self.shared.spots.lock() = self.spots(now);
-        let (own, sites) = (self.places(), self.shared.placement.lock().sites.clone());
-        let membership = self.shared.membership();
-        let members = membership.iter().flat_map(|membership| membership.nodes());
-        let mut nodes: BTreeSet<NodeId> = members.map(|(_, node)| node.node).collect();
-        if self.leading().is_some() {
-            nodes.extend(sites.iter().flatten().map(|site| site.node));
-        }
-        let is_known = |drive| {
-            let is_site = sites.iter().flatten().any(|site| site.drive == drive);
-            is_site || membership.iter().any(|m| m.nodes().any(|(id, _)| id.drive == drive))
-        };
-        self.shared.census.retain(is_known);
-        nodes.retain(|node| own.iter().all(|place| place.node != *node));
-        let make = std::mem::take(&mut self.ordered).into_iter().collect();
-        let report = Report { make, ..self.shared.report() };
-        for node in nodes.difference(&self.asked.clone()).copied() {
-            let lines = lines.clone();
-            let shared = self.shared.clone();
-            let report = report.clone();
-            self.asked.insert(node);
-            let now = shared.setup.runtime.clock.monotonic();
-            self.asking.spawn(async move {
-                let asked = remote::tell(&lines, node, shared.setup.history, report);
-                match shared.within(ASK_PATIENCE, asked).await {
-                    Some(Ok(report)) => shared.hear(report, Some(now)),
-                    Some(Err(why)) => {
-                        tracing::debug!(%node, why, "a node says nothing of its places")
-                    }
-                    None => {
-                        tracing::debug!(%node, "a node takes too long to say what is at its places")
-                    }
-                }
-                node
-            });
+        if self.shared.setup.lines.is_some() {
+            *self.shared.spots.lock() = self.spots(now);
+            self.asker.ask(std::mem::take(&mut self.ordered).into_iter().collect());
         }
     }
 
@@ -490,12 +452,6 @@ impl Supervisor {
         self.saves.each(&self.shared.open_replicas(), patience, write).await;
     }
 
-    /// The leader, if it is in this process.
-    fn leading(&self) -> Option<Arc<Replica>> {
-        let leader = self.shared.leader.borrow().as_ref().map(|leader| leader.id)?;
-        self.shared.replica(leader)
-    }
-
     /// [`Self::picture`], which also says whether the leader is to hand over to a faster drive now.
     fn timed_picture(&mut self, now: Duration) -> Option<Picture> {
         let since = self.outpaced_since.take().unwrap_or(now);
@@ -531,7 +487,7 @@ impl Supervisor {
         if !shared.supervises.load(Ordering::Relaxed) || !knows_sites {
             return None;
         }
-        let leading = self.leading()?;
+        let leading = shared.own_leader()?;
         let leader = leading.id;
         let metrics = leading.library.metrics();
         let metrics = metrics.borrow_watched().clone();

@@ -137,7 +137,7 @@ impl Supervisor {
                 None if self.finds.is_busy(drive) => self.trouble(drive, HANGS.to_owned()),
                 None | Some(Found::Nothing) => {}
                 Some(Found::Refused(refusal @ Refusal::OtherHistory { id, .. }))
-                    if self.may_fill(&place) =>
+                    if self.may_fill(&place) || self.shared.is_history_in_use() =>
                 {
                     self.set_aside(&place, id, &refusal.to_string()).await;
                 }

@@ -332,3 +332,48 @@ async fn a_replica_refuses_the_history_that_an_old_copy_has_written_meanwhile() 
     close(&old).await;
     machines.stop(1).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_process_hears_the_others_while_the_disk_of_a_new_replica_hangs() {
+    let mut machines = Machines::begin(4).await;
+    machines.want(&[0, 1, 2], 3);
+    machines.reach(1, &[0, 1, 2]).await;
+    let store = machines.stores[1].clone();
+    let own = machines.bed.place(1).clone();
+    let hung = Place { node: own.node, ..machines.bed.place(3).clone() };
+    let disk = machines.bed.disks[3].clone();
+    disk.stall(Some(runtime::disk::Call::MakeDir));
+    store.set_places(vec![own, hung.clone()], BTreeSet::new(), 3);
+    until("the creation of a replica hangs", async || {
+        store.shared.placement.lock().ordered.insert(hung.drive);
+        disk.hanging() > 0
+    })
+    .await;
+    let since = store.clock().monotonic();
+    let other = machines.bed.place(0).drive;
+    until("another process answers", async || store.shared.census.last_heard(other) > Some(since))
+        .await;
+    let has_given_up = store.shared.troubles.lock().contains_key(&hung.drive);
+    assert!(!has_given_up, "it asked only after the wait for the disk");
+    disk.wake();
+    for number in 0..4 {
+        machines.stop(number).await;
+    }
+}
+
+/// Its machine has no other replica, and so asks no other machine.
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_replica_from_before_a_restore_makes_room_for_a_new_one() {
+    let mut machines = Machines::begin_with(3, |options| options.heals = false).await;
+    machines.stop(2).await;
+    let places = vec![machines.bed.place(2).clone()];
+    let former = RaftOptions { places, peers: None, ..machines.bed.options.clone() };
+    close(&Raft::create(former, Runtime::real()).await.expect("is made")).await;
+    machines.stores[2] = machines.open(2).await;
+    machines.want(&[0, 1, 2], 3);
+    machines.reach(0, &[0, 1, 2]).await;
+    assert_eq!(Raft::set_aside(machines.bed.place(2)).len(), 1);
+    for number in 0..3 {
+        machines.stop(number).await;
+    }
+}
