@@ -19,8 +19,9 @@ mod tests;
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, anyhow};
 use keys::Part;
 use runtime::disk::Disk;
 use runtime::off_the_runtime;
@@ -169,6 +170,27 @@ impl MachineFiles {
             off_the_runtime(|| self.spread()).with_context(cannot)?;
         }
         Ok(())
+    }
+
+    /// As [`Self::put`], for a caller that must not hang with the disks.
+    ///
+    /// # Errors
+    /// When no place takes it within `patience`. A later pass over the copies then writes it.
+    pub(crate) async fn put_within(
+        &self,
+        name: &str,
+        text: &str,
+        patience: Duration,
+    ) -> anyhow::Result<()> {
+        let Some(spreader) = self.0.spreader.get() else { return self.put(name, text) };
+        {
+            let mut content = self.content();
+            content.set(name, text);
+            content.is_unsaved = true;
+        }
+        let written = runtime::timeout(spreader.clock(), patience, self.refresh()).await;
+        let written = written.unwrap_or_else(|| Err(anyhow!("no disk answers")));
+        written.with_context(|| format!("cannot write {}", self.path(name).display()))
     }
 
     fn content(&self) -> MutexGuard<'_, Content> {

@@ -388,6 +388,10 @@ impl MachineFiles {
 }
 
 impl Spreader {
+    pub(super) fn clock(&self) -> &dyn runtime::Clock {
+        &*self.runtime.clock
+    }
+
     fn targets(&self, home: &Path, drives: &BTreeSet<PathBuf>) -> Vec<Target> {
         let around = || drives.iter().rfind(|drive| lies_in(home, drive)).cloned();
         let first = Target { dir: home.to_owned(), drive: self.home_drive.clone().or_else(around) };

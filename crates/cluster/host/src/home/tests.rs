@@ -274,6 +274,38 @@ fn a_drive_that_vanishes_at_any_call_leaves_its_mount_point_empty() {
     panic!("an update does not end");
 }
 
+/// No call passes while the test holds the lock.
+#[derive(Default)]
+struct Freezer(tokio::sync::RwLock<()>);
+
+impl Interposer for Freezer {
+    fn intercept<T>(
+        &self,
+        _: Call,
+        _: &Path,
+        inner: impl FnOnce() -> io::Result<T>,
+    ) -> io::Result<T> {
+        drop(self.0.blocking_read());
+        inner()
+    }
+}
+
+#[test]
+fn a_file_that_cannot_wait_for_hanging_disks_is_written_when_they_answer() {
+    let mut machine = Machine::new(1);
+    let freezer = Arc::new(Freezer::default());
+    machine.disk = Interposed::new(RealDisk, freezer.clone());
+    let files = machine.start();
+    let executor = tokio::runtime::Builder::new_current_thread().enable_time().build();
+    let frozen = freezer.0.blocking_write();
+    let put = files.put_within(CERTIFICATE, "renewed", Duration::from_millis(10));
+    let error = executor.expect("starts").block_on(put).expect_err("all disks hang");
+    assert!(format!("{error:#}").contains("no disk answers"), "{error:#}");
+    drop(frozen);
+    files.spread().expect("copied");
+    assert_eq!(fs::read_to_string(files.path(CERTIFICATE)).expect("written"), "renewed");
+}
+
 #[test]
 fn a_failed_copy_is_reported_until_it_succeeds() {
     let machine = Machine::new(1);

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use membership::nodes::Role;
@@ -206,6 +207,15 @@ impl NodeFiles {
     pub(crate) fn write_facts(&self, facts: &Facts) -> anyhow::Result<()> {
         self.0.put(FACTS, &serde_json::to_string_pretty(facts)?)
     }
+
+    /// As [`Self::write_facts`], for the worker that follows the cluster: routes and layout must not hang with a disk.
+    ///
+    /// # Errors
+    /// When the disk fails or is slow.
+    pub(crate) async fn update_facts(&self, facts: &Facts) -> anyhow::Result<()> {
+        const PATIENCE: Duration = Duration::from_secs(2);
+        self.0.put_within(FACTS, &serde_json::to_string_pretty(facts)?, PATIENCE).await
+    }
 }
 
 fn unusable(path: &Path) -> String {
@@ -229,8 +239,6 @@ mod url {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use net::Authority;
     use runtime::disk::SimDisk;
 

@@ -375,16 +375,16 @@ impl Node {
     }
 
     /// Changes `node.json`, and writes it if that changed anything.
-    fn change_facts(&self, change: impl FnOnce(&mut Facts)) -> anyhow::Result<()> {
+    async fn change_facts(&self, change: impl FnOnce(&mut Facts)) -> anyhow::Result<()> {
         let Some(before) = self.facts().clone() else { return Ok(()) };
         let mut after = before.clone();
         change(&mut after);
-        if after != before {
-            // The disk may hang, so the lock is not held. Only the worker `cluster-watch` writes.
-            self.home.write_facts(&after)?;
-            *self.facts() = Some(after);
+        if after == before {
+            return Ok(());
         }
-        Ok(())
+        // Also if the write fails, because it is repeated. Only the worker `cluster-watch` writes.
+        *self.facts() = Some(after.clone());
+        self.home.update_facts(&after).await
     }
 
     fn facts(&self) -> std::sync::MutexGuard<'_, Option<Facts>> {

@@ -276,7 +276,7 @@ impl SyncWorker {
             facts.certificate_ends = certificate_ends;
         });
         // The routes must follow the cluster even while no disk takes the file.
-        if let Err(error) = stored {
+        if let Err(error) = stored.await {
             tracing::warn!("the list of peers for the next start is not stored: {error:#}");
         }
         self.routed = version;
