@@ -5,6 +5,7 @@ use std::convert::Infallible;
 
 use host::node::{NodeStatus, WorkerActivity, WorkerStatus};
 use membership::nodes::Node;
+use net::DriveState;
 use objects::UPKEEP_RANGES;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -191,9 +192,10 @@ fn draining(control: &Control, on_duty: &NodeStatus, report: &Report) -> Vec<Dra
         let left_bytes = on_duty.draining.get(&drive).copied();
         let time_left_ms =
             left_bytes.zip(rate).map(|(left, rate)| (left as f64 / rate * 1000.0) as u64);
-        // Learners count, as they do for `drive remove`.
-        let mut running = report.metadata.members.iter().filter(|member| member.is_up);
-        let has_replica = running.any(|member| member.drive == drive.to_string());
+        // Learners count, as they do for `drive remove`. A replica on a drive that answers may only be unheard.
+        let answers = report.drives().any(|it| it.id == drive && it.state != DriveState::Away);
+        let mut members = report.metadata.members.iter();
+        let has_replica = members.any(|it| it.drive == drive.to_string() && (it.is_up || answers));
         DrainProgress { drive, left_bytes, time_left_ms, has_replica }
     };
     control.engine.draining().into_keys().map(progress).collect()

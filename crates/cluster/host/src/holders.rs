@@ -13,11 +13,14 @@ pub struct CopyHolders {
 }
 
 impl CopyHolders {
+    /// Whether a copy is known to remain if only the drives of `staying` do.
+    pub fn has_copy_with(&self, staying: &[DriveId]) -> bool {
+        self.is_off_the_drives || staying.iter().any(|it| self.drives.contains(it))
+    }
+
     /// Whether the machine would lose its last copy with `leaving`, if only the drives of `staying` remain.
     pub fn depends_on(&self, leaving: DriveId, staying: &[DriveId]) -> bool {
-        let has_another =
-            self.is_off_the_drives || staying.iter().any(|it| self.drives.contains(it));
-        self.drives.contains(&leaving) && !has_another
+        self.drives.contains(&leaving) && !self.has_copy_with(staying)
     }
 }
 
@@ -34,6 +37,7 @@ mod tests {
         assert!(
             !CopyHolders { is_off_the_drives: true, ..holders.clone() }.depends_on(old, &[new])
         );
+        assert!(!CopyHolders::default().has_copy_with(&[new]), "an unplugged drive may have it");
         holders.drives.push(new);
         assert!(!holders.depends_on(old, &[new]));
     }

@@ -126,3 +126,8 @@ fn a_lost_drive_that_was_removed_keeps_no_vote_among_peers() {
 fn a_read_finds_a_shard_that_has_left_a_hanging_drive() {
     replay(54256);
 }
+
+#[test]
+fn a_machine_whose_voters_are_unheard_is_not_removed() {
+    replay(56986);
+}

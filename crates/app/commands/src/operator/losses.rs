@@ -29,7 +29,7 @@ impl CallArgs {
     ) -> anyhow::Result<()> {
         output::progress("Counting the objects that depend on it.");
         let (text, is_harmless) = match self.ask(&count) {
-            Ok(loss) => (loss.in_words(), loss.affected_objects + loss.lost_uploads == 0),
+            Ok(loss) => (loss.in_words(), loss.is_harmless()),
             // An older server cannot count, and an operator must still be able to ban a machine.
             Err(error) if error.is::<ClientError>() => {
                 (format!("The objects could not be counted: {error}."), false)

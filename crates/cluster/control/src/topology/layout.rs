@@ -4,15 +4,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use host::records::{RecordError, change_layout, read_layout};
-use kv::{KvStatus, MemberState};
+use kv::MemberState;
 use net::DriveState;
 use objects::{DriveRemoval, Failure, Leaving, RemovalError};
 use placement::{Drive, DriveRole, Layout, LayoutError};
-use types::{DriveId, ErrorKind};
+use types::{DriveId, ErrorKind, NodeId};
 
 use crate::handles::Control;
 use crate::operation::OperationError;
-use crate::topology::losses;
+use crate::topology::{losses, quorum};
 
 /// How long a removal waits for the machines to report their open reads, or to copy their files to a new drive.
 const REPORT_PATIENCE: Duration = Duration::from_secs(5);
@@ -49,6 +49,12 @@ pub enum LayoutChangeError {
          nothing is left"
     )]
     HasReplica(DriveId),
+    /// Too few voters are known to run on the other drives.
+    #[error(
+        "the metadata could lose its quorum, because too few of its replicas are known to run on the drives that stay. \
+         Nothing was changed: drain first, and wait until `undercroft meta status` shows that the replicas have moved"
+    )]
+    HasQuorum,
     /// The metadata's single store is in a directory of the drive.
     #[error(
         "drive {drive} holds the only copy of the metadata, in {dir}: stop the server, move that directory to a disk that \
@@ -67,6 +73,12 @@ pub enum LayoutChangeError {
          write them to another drive. Nothing was changed: mend what `undercroft status` says and try again, or use --forced"
     )]
     HasMachineFiles(DriveId),
+    /// No other machine has shown that it has the keyring.
+    #[error(
+        "machine {0} is the only running one that has the keyring. Nothing was changed: mend what `undercroft status` \
+         says, and try again"
+    )]
+    HasKeyring(NodeId),
     /// This many objects have reduced redundancy and depend on the drive.
     #[error(
         "objects would be lost that can still be saved ({0}), because they wait for repair or for another drive. \
@@ -88,8 +100,10 @@ impl OperationError for LayoutChangeError {
             | Self::NotEmpty { .. }
             | Self::StillRead
             | Self::HasReplica(_)
+            | Self::HasQuorum
             | Self::HasStore { .. }
             | Self::HasMachineFiles(_)
+            | Self::HasKeyring(_)
             | Self::Needed(_) => ErrorKind::Conflict,
             Self::Uncounted(error) => error.kind(),
             Self::Record(error) => error.kind(),
@@ -156,13 +170,16 @@ pub(crate) async fn remove_empty(
             Ok(removal) => removal,
             Err(error) => return Err(explain(control, error).await),
         };
-        for drive in removal.drives() {
-            check_no_metadata(control, drive).await?;
-        }
-        if let Leaving::Drive(id) = leaving {
-            await_report(control, || check_machine_files(control, id)).await?;
+        check_no_metadata(control, removal.drives()).await?;
+        match leaving {
+            Leaving::Drive(id) => {
+                await_report(control, || check_machine_files(control, id)).await?
+            }
+            Leaving::Node(id) => check_keyring(control, id).await?,
         }
         await_report(control, || check_reads(&removal)).await?;
+        // During those waits, a leader that had not heard of the drain may have placed a replica.
+        check_no_metadata(control, removal.drives()).await?;
         removal.commit().await.map_err(unstored)
     })
     .await?;
@@ -212,6 +229,16 @@ async fn check_machine_files(control: &Control, leaving: DriveId) -> Result<(), 
     }
 }
 
+/// A machine that has just joined serves even if it could not fetch the keyring.
+async fn check_keyring(control: &Control, leaving: NodeId) -> Result<(), LayoutChangeError> {
+    match control.health.report().await.machines {
+        Some(machines) if machines.with_keyring.iter().eq([&leaving]) => {
+            Err(LayoutChangeError::HasKeyring(leaving))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Removes drives with all that they hold. [`check_forced_removal`] comes first.
 pub(crate) async fn remove_forced(
     control: &Control,
@@ -256,7 +283,7 @@ fn unstored(failure: Failure) -> LayoutChangeError {
     }
 }
 
-/// Refuses a forced removal while waiting for repair would save objects.
+/// Refuses a forced removal of drives that are present, while waiting would save objects or the quorum of the metadata.
 pub(crate) async fn check_forced_removal(
     control: &Control,
     drives: &[DriveId],
@@ -268,7 +295,9 @@ pub(crate) async fn check_forced_removal(
     if !is_present {
         return Ok(());
     }
-    match losses::count(control, drives).await?.savable_objects {
+    let loss = losses::count(control, drives).await?;
+    match loss.savable_objects {
+        0 if loss.endangers_quorum => Err(LayoutChangeError::HasQuorum),
         0 => Ok(()),
         objects => Err(LayoutChangeError::Needed(objects)),
     }
@@ -281,16 +310,24 @@ pub(crate) async fn shutdown_warning(control: &Control, drives: &[DriveId]) -> O
     (!reasons.is_empty()).then(|| format!("Do not switch it off yet: {}.", reasons.join("; ")))
 }
 
-async fn check_no_metadata(control: &Control, drive: &Drive) -> Result<(), LayoutChangeError> {
-    let KvStatus { engine, members, .. } = control.kv.status().await.map_err(Failure::from)?;
+async fn check_no_metadata(control: &Control, drives: &[Drive]) -> Result<(), LayoutChangeError> {
+    let layout = stored(control).await?;
+    let status = control.kv.status().await.map_err(Failure::from)?;
     let dir = &control.store.dir;
-    if engine == "lsm" && dir.starts_with(&drive.path_hint) {
-        return Err(LayoutChangeError::HasStore { drive: drive.id, dir: dir.clone() });
+    for drive in drives {
+        if status.engine == "lsm" && dir.starts_with(&drive.path_hint) {
+            return Err(LayoutChangeError::HasStore { drive: drive.id, dir: dir.clone() });
+        }
+        let mut here = status.members.iter().filter(|member| member.drive == drive.id);
+        // A learner counts too: while the membership changes, the status shows voters as learners.
+        if here.any(|member| member.state != MemberState::Down) {
+            return Err(LayoutChangeError::HasReplica(drive.id));
+        }
     }
-    let mut here = members.iter().filter(|member| member.drive == drive.id);
-    // A learner counts too: while the membership changes, the status shows voters as learners.
-    if here.any(|member| member.state != MemberState::Down) {
-        return Err(LayoutChangeError::HasReplica(drive.id));
+    // The voter of a dead drive stays a member until the drive has left, if no other drive can take its place.
+    let going: Vec<DriveId> = drives.iter().map(|drive| drive.id).collect();
+    if quorum::depends_on(&status, &layout, &going) {
+        return Err(LayoutChangeError::HasQuorum);
     }
     Ok(())
 }

@@ -16,6 +16,7 @@ use crate::operation::{Operation, Progress};
 use crate::topology::drives::{self, DrivesError};
 use crate::topology::layout::LayoutChangeError;
 use crate::topology::nodes::{NodesError, drives_of};
+use crate::topology::quorum;
 use crate::words::counted;
 
 /// How long an answer waits for a running census.
@@ -69,9 +70,17 @@ pub struct DataLoss {
     /// Unfinished multipart uploads that lose a part.
     #[serde(default)]
     pub lost_uploads: u64,
+    /// Set if too few of the metadata's replicas are known to run on the other drives.
+    #[serde(default)]
+    pub endangers_quorum: bool,
 }
 
 impl DataLoss {
+    /// Whether nothing depends on the drives.
+    pub fn is_harmless(&self) -> bool {
+        self.affected_objects + self.lost_uploads == 0 && !self.endangers_quorum
+    }
+
     /// The count in sentences.
     pub fn in_words(&self) -> String {
         let Self { affected_objects: affected, lost_objects: lost, .. } = *self;
@@ -95,6 +104,9 @@ impl DataLoss {
             let uploads =
                 counted(self.lost_uploads, "unfinished upload loses", "unfinished uploads lose");
             text += &format!(" {uploads} parts, which their clients must send again.");
+        }
+        if self.endangers_quorum {
+            text += " The metadata could lose its quorum, and all requests would then fail.";
         }
         text
     }
@@ -162,6 +174,7 @@ pub async fn count(control: &Control, going: &[DriveId]) -> Result<DataLoss, Fai
     }
     let (engine, report) = (&control.engine, control.health.report().await);
     let domains = DriveDomains::of(&engine.layout());
+    let endangers_quorum = quorum::depends_on(&control.kv.status().await?, &engine.layout(), going);
     let going: BTreeSet<DriveId> = going.iter().copied().collect();
     let mut now = DriveOutage::default();
     for drive in report.drives() {
@@ -202,6 +215,7 @@ pub async fn count(control: &Control, going: &[DriveId]) -> Result<DataLoss, Fai
                 lost_objects: lost.total(),
                 savable_objects: savable.total(),
                 lost_uploads: lost.uploads(),
+                endangers_quorum,
             });
         }
     }

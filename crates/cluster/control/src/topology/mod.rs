@@ -6,5 +6,6 @@ pub mod drives;
 pub(crate) mod layout;
 pub mod losses;
 pub mod nodes;
+mod quorum;
 pub mod tokens;
 pub mod upgrade;

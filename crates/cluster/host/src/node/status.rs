@@ -135,8 +135,9 @@ impl NodeStatus {
 
     /// Whether the node would lose its files or its keyring with `leaving`, if only the drives of `staying` remain.
     pub fn depends_on(&self, leaving: DriveId, staying: &[DriveId]) -> bool {
-        let mut kinds = self.file_holders.iter().chain(&self.keyring_holders);
-        kinds.any(|holders| holders.depends_on(leaving, staying))
+        // A drive that is away is listed as no holder, although it may have the only copy. A keyring may not exist yet.
+        self.file_holders.iter().any(|holders| !holders.has_copy_with(staying))
+            || self.keyring_holders.iter().any(|holders| holders.depends_on(leaving, staying))
     }
 }
 
