@@ -46,6 +46,8 @@ pub(crate) struct Fetcher {
     callbacks: Arc<Callbacks>,
     /// The true copies could not be looked up: what is missing may just be elsewhere, or the blob deleted.
     unsure: bool,
+    /// The start of the newest look-up that was followed. An older one could move a shard back to a drive that it has left.
+    followed_at: Duration,
     has_waited: bool,
 }
 
@@ -57,6 +59,7 @@ struct Callbacks {
     last_look_up: tokio::sync::Mutex<Option<CopyLookUp>>,
 }
 
+#[derive(Clone)]
 struct CopyLookUp {
     /// On the monotonic clock.
     began: Duration,
@@ -131,6 +134,7 @@ impl Fetcher {
             shards,
             callbacks: Arc::new(callbacks),
             unsure: false,
+            followed_at: Duration::ZERO,
             has_waited: false,
         }
     }
@@ -215,8 +219,7 @@ impl Fetcher {
                 }
                 // Concurrent with the reads, which must not wait for the metadata.
                 Some(found) = look_ups.next() => {
-                    let copies = self.callbacks.newest_copies(found);
-                    self.follow(copies, &mut grid);
+                    self.follow(found, &mut grid);
                 }
             }
         }
@@ -409,14 +412,16 @@ impl Fetcher {
         let Some(relocate) = &self.callbacks.relocate else { return false };
         // Held during the look-up, so that clones share it.
         let mut last = self.callbacks.last_look_up.lock().await;
-        if last.as_ref().is_none_or(|last| last.began < since) {
-            let began = self.store.runtime.clock.monotonic();
-            *last = Some(CopyLookUp { began, copies: relocate(self.id).await });
-        }
-        let copies = last.as_ref().and_then(|last| last.copies.clone());
+        let found = match last.clone().filter(|last| last.began >= since.max(self.followed_at)) {
+            Some(found) => found,
+            None => {
+                let began = self.store.runtime.clock.monotonic();
+                last.insert(CopyLookUp { began, copies: relocate(self.id).await }).clone()
+            }
+        };
         drop(last);
-        self.unsure = copies.is_none();
-        self.follow(copies.unwrap_or_default(), grid)
+        self.unsure = found.copies.is_none();
+        self.follow(found, grid)
     }
 
     /// A look-up that does not hold the shared lock, because the reads may need that while it runs.
@@ -425,8 +430,11 @@ impl Fetcher {
         Some(copies.map(move |copies| CopyLookUp { began, copies }).boxed())
     }
 
-    /// Takes the places of the shards from `copies`. Whether any has moved.
-    fn follow(&mut self, copies: Vec<ShardCopy>, grid: &mut Grid) -> bool {
+    /// Takes the places of the shards from a look-up. Whether any has moved.
+    fn follow(&mut self, found: CopyLookUp, grid: &mut Grid) -> bool {
+        let is_newest = found.began >= self.followed_at;
+        let Some(copies) = found.copies.filter(|_| is_newest) else { return false };
+        self.followed_at = found.began;
         let mut moved = false;
         for copy in copies {
             let index = usize::from(copy.index);
@@ -499,16 +507,6 @@ impl Fetcher {
 }
 
 impl Callbacks {
-    /// Keeps `found` if it is the newest look-up, so that an older one cannot move a shard back. Empty if it is of no use.
-    fn newest_copies(&self, found: CopyLookUp) -> Vec<ShardCopy> {
-        // A clone that holds the lock is about to store a result of its own.
-        let Ok(mut last) = self.last_look_up.try_lock() else { return Vec::new() };
-        let is_newest = last.as_ref().is_none_or(|last| last.began <= found.began);
-        let Some(copies) = found.copies.clone().filter(|_| is_newest) else { return Vec::new() };
-        *last = Some(found);
-        copies
-    }
-
     fn is_first_report(&self, copy: ShardCopy) -> bool {
         let mut reported = self.reported.lock();
         let is_first = !reported.contains(&copy);
