@@ -175,7 +175,7 @@ impl MachineFiles {
     /// As [`Self::put`], for a caller that must not hang with the disks.
     ///
     /// # Errors
-    /// When no place takes it within `patience`. A later pass over the copies then writes it.
+    /// When no place takes it, or the pass over the copies outlasts `patience`. A later pass then writes it.
     pub(crate) async fn put_within(
         &self,
         name: &str,
@@ -189,7 +189,7 @@ impl MachineFiles {
             content.is_unsaved = true;
         }
         let written = runtime::timeout(spreader.clock(), patience, self.refresh()).await;
-        let written = written.unwrap_or_else(|| Err(anyhow!("no disk answers")));
+        let written = written.unwrap_or_else(|| Err(anyhow!("a disk does not answer")));
         written.with_context(|| format!("cannot write {}", self.path(name).display()))
     }
 

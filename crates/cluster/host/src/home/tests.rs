@@ -300,7 +300,7 @@ fn a_file_that_cannot_wait_for_hanging_disks_is_written_when_they_answer() {
     let frozen = freezer.0.blocking_write();
     let put = files.put_within(CERTIFICATE, "renewed", Duration::from_millis(10));
     let error = executor.expect("starts").block_on(put).expect_err("all disks hang");
-    assert!(format!("{error:#}").contains("no disk answers"), "{error:#}");
+    assert!(format!("{error:#}").contains("does not answer"), "{error:#}");
     drop(frozen);
     files.spread().expect("copied");
     assert_eq!(fs::read_to_string(files.path(CERTIFICATE)).expect("written"), "renewed");

@@ -143,7 +143,10 @@ impl Renewal {
         // A connection that a peer has accepted only provisionally would be refused when it reads the new record.
         node.directory.reconnect();
         tracing::info!("the certificate of this node was renewed");
-        node.change_facts(|facts| facts.set_own_certificate(identity.validity())).await
+        node.change_facts(super::WRITE_PATIENCE, |facts| {
+            facts.set_own_certificate(identity.validity())
+        })
+        .await
     }
 }
 

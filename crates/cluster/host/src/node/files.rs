@@ -208,13 +208,16 @@ impl NodeFiles {
         self.0.put(FACTS, &serde_json::to_string_pretty(facts)?)
     }
 
-    /// As [`Self::write_facts`], for the worker that follows the cluster: routes and layout must not hang with a disk.
+    /// As [`Self::write_facts`], but waits at most `patience` for the disks.
     ///
     /// # Errors
     /// When the disk fails or is slow.
-    pub(crate) async fn update_facts(&self, facts: &Facts) -> anyhow::Result<()> {
-        const PATIENCE: Duration = Duration::from_secs(2);
-        self.0.put_within(FACTS, &serde_json::to_string_pretty(facts)?, PATIENCE).await
+    pub(crate) async fn update_facts(
+        &self,
+        facts: &Facts,
+        patience: Duration,
+    ) -> anyhow::Result<()> {
+        self.0.put_within(FACTS, &serde_json::to_string_pretty(facts)?, patience).await
     }
 }
 

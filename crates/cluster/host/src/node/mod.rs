@@ -65,6 +65,8 @@ pub use worker_status::{WorkerActivity, WorkerProgress, WorkerStatus};
 
 /// How long calls of others are waited for at the end.
 const CLOSE: Duration = Duration::from_secs(2);
+/// How long a change of `node.json` waits for the disks, unless other work depends on its caller.
+const WRITE_PATIENCE: Duration = Duration::from_secs(60);
 
 /// A host, as nodes are named for people.
 pub(crate) fn label_of(host: &str) -> String {
@@ -375,7 +377,11 @@ impl Node {
     }
 
     /// Changes `node.json`, and writes it if that changed anything.
-    async fn change_facts(&self, change: impl FnOnce(&mut Facts)) -> anyhow::Result<()> {
+    async fn change_facts(
+        &self,
+        patience: Duration,
+        change: impl FnOnce(&mut Facts),
+    ) -> anyhow::Result<()> {
         let Some(before) = self.facts().clone() else { return Ok(()) };
         let mut after = before.clone();
         change(&mut after);
@@ -384,7 +390,7 @@ impl Node {
         }
         // Also if the write fails, because it is repeated. Only the worker `cluster-watch` writes.
         *self.facts() = Some(after.clone());
-        self.home.update_facts(&after).await
+        self.home.update_facts(&after, patience).await
     }
 
     fn facts(&self) -> std::sync::MutexGuard<'_, Option<Facts>> {

@@ -90,7 +90,8 @@ impl Node {
         }
         // The next start admits and asks these peers before it leads.
         let peers = self.directory.addresses().into_iter().map(|(id, url)| (id, url.to_string()));
-        if let Err(error) = self.change_facts(|facts| facts.peers.extend(peers)).await {
+        let stored = self.change_facts(super::WRITE_PATIENCE, |facts| facts.peers.extend(peers));
+        if let Err(error) = stored.await {
             tracing::warn!("the list of peers for the next start is not stored: {error:#}");
         }
         bail!("{OLD_COPY}")

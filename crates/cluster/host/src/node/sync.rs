@@ -24,6 +24,8 @@ use crate::records::read_layout;
 
 /// How often it looks.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// How long new routes wait for the disks to take the list of peers.
+const PEERS_PATIENCE: Duration = Duration::from_secs(2);
 
 /// What changes with the cluster.
 pub struct ClusterSync {
@@ -270,14 +272,14 @@ impl SyncWorker {
         if let Some(client) = node.client.get() {
             client.set_nodes(ids);
         }
-        let stored = node.change_facts(|facts| {
+        let stored = node.change_facts(PEERS_PATIENCE, |facts| {
             facts.peers = urls;
             facts.shut_out = shut_out;
             facts.certificate_ends = certificate_ends;
         });
         // The routes must follow the cluster even while no disk takes the file.
         if let Err(error) = stored.await {
-            tracing::warn!("the list of peers for the next start is not stored: {error:#}");
+            tracing::warn!("the list of peers for the next start may not be stored yet: {error:#}");
         }
         self.routed = version;
         Ok(nodes)
