@@ -75,8 +75,8 @@ pub enum LayoutChangeError {
     HasMachineFiles(DriveId),
     /// No other machine has shown that it has the keyring.
     #[error(
-        "machine {0} is the only running one that has the keyring. Nothing was changed: mend what `undercroft status` \
-         says, and try again"
+        "machine {0} may have the only copy of the keyring, because no other running machine has it. Nothing was \
+         changed: mend what `undercroft status` says, and try again"
     )]
     HasKeyring(NodeId),
     /// This many objects have reduced redundancy and depend on the drive.
@@ -231,12 +231,11 @@ async fn check_machine_files(control: &Control, leaving: DriveId) -> Result<(), 
 
 /// A machine that has just joined serves even if it could not fetch the keyring.
 async fn check_keyring(control: &Control, leaving: NodeId) -> Result<(), LayoutChangeError> {
-    match control.health.report().await.machines {
-        Some(machines) if machines.with_keyring.iter().eq([&leaving]) => {
-            Err(LayoutChangeError::HasKeyring(leaving))
-        }
-        _ => Ok(()),
-    }
+    let Some(machines) = control.health.report().await.machines else { return Ok(()) };
+    let has_other_holder = machines.with_keyring.iter().any(|id| *id != leaving);
+    let may_hold =
+        machines.with_keyring.contains(&leaving) || !machines.answering.contains_key(&leaving);
+    if may_hold && !has_other_holder { Err(LayoutChangeError::HasKeyring(leaving)) } else { Ok(()) }
 }
 
 /// Removes drives with all that they hold. [`check_forced_removal`] comes first.
