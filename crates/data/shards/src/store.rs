@@ -389,6 +389,7 @@ impl Store {
             let small = core.segments.list(after.as_ref(), limit)?;
             found.extend(small.into_iter().map(|(id, found)| (id, found.entry.header)));
             core.files.list(after.as_ref(), limit, &mut found)?;
+            core.drive.check_not_gone()?;
             Ok(found.into_values().take(limit).collect())
         })
         .await

@@ -55,7 +55,7 @@ async fn a_write_into_a_drive_that_is_gone_is_not_acknowledged() {
 #[tokio::test]
 async fn a_drive_that_has_just_gone_calls_no_shard_missing() {
     for len in [4000, 2_000_000] {
-        for question in ["read", "presence", "scrub"] {
+        for question in ["read", "presence", "list", "scrub"] {
             let disk = sim_drive(64 << 20, 1);
             let store = open(&disk, 1).expect("opened");
             let header = shard(1, 1, len);
@@ -72,6 +72,7 @@ async fn a_drive_that_has_just_gone_calls_no_shard_missing() {
                 "presence" => {
                     store.presence(vec![header.id]).await.map(|it| it == [Presence::Whole])
                 }
+                "list" => store.list(None, 10).await.map(|headers| headers.len() == 1),
                 _ => store.scrub(None, budget).await.map(|_| false),
             };
             // A file that is open may still answer.

@@ -14,9 +14,11 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv::Batch;
 use net::{ShardError, ShardHeader, ShardId};
 use object_records::blob::{self, Blob};
+use object_records::repair::{Fault, Missed, Reason};
 use object_records::{BlobLocation, CopyPlace, Home, Record as _};
 use types::{BlobId, BucketId, CopyId, DriveId};
 
+use super::Finding;
 use super::plan::Seen;
 use crate::engine::Engine;
 use crate::error::Failure;
@@ -48,6 +50,13 @@ pub enum AdoptError {
     /// The records could not be read or changed.
     #[error(transparent)]
     Records(#[from] Failure),
+}
+
+/// The copies that a record should name.
+struct Choice {
+    copies: Vec<CopyPlace>,
+    /// Unset if the copy that was found did not verify.
+    is_verified: bool,
 }
 
 impl Engine {
@@ -88,7 +97,8 @@ impl Engine {
     /// Whether an unnamed copy is of a shard that the blob has nowhere else. Collection must keep such a copy.
     pub(crate) async fn could_use(&self, location: &BlobLocation, header: &ShardHeader) -> bool {
         for named in location.copies.iter().filter(|copy| copy.index == header.id.index) {
-            if self.presence(named.drive, shard_of(location.id, named)).await == Seen::Whole {
+            // With its frames, because the named copy may be the damaged one.
+            if self.verified(named.drive, shard_of(location.id, named)).await == Seen::Whole {
                 return false;
             }
         }
@@ -123,9 +133,8 @@ impl Engine {
             let Some(found) = found else { return Ok(false) };
             // `meta verify` reports a damaged record, and collection keeps its shards.
             let Ok(mut record) = Blob::decode(&found.value) else { return Ok(false) };
-            let Some(mut copies) = self.copies_with(&record.location, drive, &header).await? else {
-                return Ok(false);
-            };
+            let choice = self.copies_with(&record.location, drive, &header).await?;
+            let Some(Choice { mut copies, is_verified }) = choice else { return Ok(false) };
             copies.sort_by_key(|copy| copy.index);
             if copies == record.location.copies {
                 return Ok(false);
@@ -135,7 +144,14 @@ impl Engine {
             batch.unchanged(key.clone(), Some(found.revision)).put(key.clone(), record.encode());
             if self.commit_once(batch).await?.is_committed() {
                 self.inner.damage.repaired(header.id.blob);
-                self.tell_owners(home, header.id.blob).await?;
+                let told = self.tell_owners(home, header.id.blob).await;
+                if !is_verified {
+                    let ShardId { blob, index, copy } = header.id;
+                    let copies = vec![Missed { index, copy, fault: Fault::Corrupt }];
+                    self.file_repair(&[Finding { home, blob, reason: Reason::Read, copies }])
+                        .await?;
+                }
+                told?;
                 return Ok(true);
             }
         }
@@ -147,7 +163,7 @@ impl Engine {
         location: &BlobLocation,
         drive: DriveId,
         header: &ShardHeader,
-    ) -> Result<Option<Vec<CopyPlace>>, ShardError> {
+    ) -> Result<Option<Choice>, ShardError> {
         let found = place_of(drive, header);
         if location.copies.contains(&found) || !fits(location, header) {
             return Ok(None);
@@ -156,23 +172,37 @@ impl Engine {
             location.copies.iter().partition(|copy| copy.index == found.index);
         let drives: BTreeSet<DriveId> = location.copies.iter().map(|copy| copy.drive).collect();
         let is_spread = drives.len() == location.copies.len();
-        if is_spread && !self.whole_among(location.id, rivals).await.is_empty() {
+        if is_spread && !self.whole_among(location.id, rivals.clone()).await.is_empty() {
             return Ok(None);
         }
-        match self.verified(drive, header.id).await {
-            Seen::Whole => {}
+        let has_own_drive = is_spread && others.iter().all(|copy| copy.drive != drive);
+        let is_verified = match self.verified(drive, header.id).await {
+            Seen::Whole => true,
             Seen::Away => return Err(ShardError::Away(drive)),
+            // A passing read error looks like damage, and no search comes here again. Repair reads the copy once more.
+            Seen::Corrupt if has_own_drive && self.are_gone(location.id, &rivals).await => false,
             Seen::Corrupt | Seen::Absent => return Ok(None),
-        }
-        if is_spread && others.iter().all(|copy| copy.drive != drive) {
+        };
+        if has_own_drive {
             others.push(found);
-            return Ok(Some(others));
+            return Ok(Some(Choice { copies: others, is_verified }));
         }
         let mut whole = self.whole_among(location.id, self.find_copies(location).await).await;
         whole.push(found);
         let has_room = self.topology().layout.active().count() >= location.geometry.total();
         let needed = if has_room { location.geometry.data() } else { location.geometry.total() };
-        Ok(Some(spread(&location.copies, &whole, needed)))
+        Ok(Some(Choice { copies: spread(&location.copies, &whole, needed), is_verified }))
+    }
+
+    /// Whether none of `copies` can return.
+    async fn are_gone(&self, blob: BlobId, copies: &[CopyPlace]) -> bool {
+        for copy in copies {
+            let is_member = self.topology().layout.drive(copy.drive).is_some();
+            if is_member && self.presence(copy.drive, shard_of(blob, copy)).await != Seen::Absent {
+                return false;
+            }
+        }
+        true
     }
 
     /// Reads every frame of `copies`.

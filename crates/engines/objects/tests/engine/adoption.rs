@@ -2,17 +2,19 @@
 
 use net::{Frame, ShardHeader, ShardId, ShardTransport as _};
 use object_records::CopyPlace;
+use object_records::repair::Fault;
 use objects::Orphan;
 use types::{CopyId, DriveId};
 
 use crate::collect::{judge_all, the_blob};
+use crate::scrub::tasks;
 use crate::support::*;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Transfer {
     Copy,
     Move,
-    /// A move whose new frames do not verify.
+    /// A copy whose frames do not verify.
     Spoil,
 }
 
@@ -30,7 +32,7 @@ async fn transfer(world: &World, from: CopyPlace, drive: DriveId, how: Transfer)
         world.carrier.create(drive, ShardHeader { id, ..header }).await.expect("begun");
     writer.write(frames).await.expect("written");
     writer.commit().await.expect("durable");
-    if how != Transfer::Copy {
+    if how == Transfer::Move {
         assert!(world.carrier.delete(from.drive, old).await.expect("deleted"));
     }
     CopyPlace { drive, copy: id.copy, ..from }
@@ -89,4 +91,33 @@ async fn adoption_keeps_one_shard_on_each_drive_and_takes_no_damaged_or_spare_co
     transfer(&world, before[3], before[3].drive, Transfer::Copy).await;
     adopt(&world).await;
     assert_eq!(copies(&world).await, wanted);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_only_copy_of_a_shard_is_adopted_for_repair_even_if_it_does_not_verify() {
+    let world = World::new().await;
+    world.put("a", &bytes(LARGE, 1)).await;
+    let blob = the_blob(&world).await.1.location.id;
+    let mut wanted = copies(&world).await;
+    let CopyPlace { index, drive, copy } = wanted[2];
+    wanted[2] = transfer(&world, wanted[2], drive, Transfer::Spoil).await;
+    assert!(world.carrier.delete(drive, ShardId { blob, index, copy }).await.expect("deleted"));
+    adopt(&world).await;
+    assert_eq!(copies(&world).await, wanted);
+    assert_eq!(tasks(&world).await, [((blob, index), Fault::Corrupt)].into());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_good_copy_is_kept_while_the_record_names_a_damaged_one() {
+    let world = World::new().await;
+    world.put("a", &bytes(LARGE, 1)).await;
+    let blob = the_blob(&world).await.1.location.id;
+    let before = copies(&world).await;
+    let CopyPlace { index, drive, copy } = before[2];
+    transfer(&world, before[2], drive, Transfer::Spoil).await;
+    // The good copy lies on a drive that the search has not reached.
+    transfer(&world, before[2], before[3].drive, Transfer::Move).await;
+    assert!(world.carrier.header(drive, ShardId { blob, index, copy }).await.is_err());
+    assert_eq!(world.engine.adopt_page(drive, None).await.expect("a page").adopted, 1);
+    assert_eq!(judge_all(&world, &world.engine).await, [Orphan::Kept]);
 }

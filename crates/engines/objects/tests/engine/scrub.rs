@@ -150,7 +150,7 @@ async fn run(worker: &mut dyn Worker) -> Duration {
 }
 
 /// All repair tasks that are filed: which copies are missed and why, by blob and shard.
-async fn tasks(world: &World) -> BTreeMap<(BlobId, u8), Fault> {
+pub async fn tasks(world: &World) -> BTreeMap<(BlobId, u8), Fault> {
     let range = kv::KeyRange::new(
         repair::range(Token(0)).start().clone(),
         repair::range(Token(u32::MAX)).end().clone(),
