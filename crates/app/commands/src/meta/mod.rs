@@ -288,8 +288,14 @@ async fn reconcile(
         eprintln!("Nothing was changed: the unreferenced shards stay.");
         return Ok(ExitCode::FAILURE);
     }
+    let is_complete = orphans.drives_away.is_empty();
     metadata::release_orphans(&place, orphans).await?;
     eprintln!("Done. Collection deletes them in the background.");
+    if !is_complete {
+        eprintln!(
+            "The drives that did not answer may keep their unreferenced shards until you run this command again."
+        );
+    }
     Ok(ExitCode::SUCCESS)
 }
 

@@ -32,6 +32,8 @@ const LIFE: Duration = Duration::from_secs(7 * 24 * 3600);
 const LIST: usize = 4096;
 /// Unnamed copies that are looked up at a time. Each takes a round trip to its drive and one to the metadata.
 const LOOKUPS: usize = 32;
+/// The label of a session that is opened only to be ended.
+const SETTLED: &str = "unknown since metadata was restored";
 
 /// What an audit found.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,7 +42,7 @@ pub struct Audit {
     pub revision: Revision,
     /// What there is. The orphans are those of [`Audit::strays`].
     pub counts: Counts,
-    /// Drives of the layout that could not be listed: nothing is known of the copies on them.
+    /// Drives of the layout that could not be listed, or that failed afterwards: some of their copies are not counted.
     pub away: Vec<DriveId>,
     /// Copies that no record names.
     pub strays: Strays,
@@ -99,13 +101,13 @@ impl Engine {
 
     async fn audit_held(&self, report: &mut (dyn FnMut(Problem) + Send)) -> Result<Audit, Failure> {
         let reader = self.inner.kv.snapshot_for(LIFE).await?;
-        let (mut copies, away) = self.list_copies().await;
+        let (mut copies, mut away) = self.list_copies().await;
         let sessions = self.inner.kv.sessions().await?;
         let mut counts =
             Box::pin(object_check::check(&*reader, &sessions, Some(&mut copies), report)).await?;
         let revision = reader.revision();
         drop(reader);
-        let strays = self.strays(&copies).await?;
+        let strays = self.strays(&copies, &mut away).await?;
         let Strays { in_flight, usable, collectable, unknown, .. } = &strays;
         counts.orphan_shards =
             in_flight.shards + collectable.shards + unknown.shards + usable.shards;
@@ -144,8 +146,8 @@ impl Engine {
         }
     }
 
-    /// What the copies are that the snapshot did not name.
-    async fn strays(&self, copies: &Copies) -> Result<Strays, Failure> {
+    /// What the copies are that the snapshot did not name. Adds the drives that fail meanwhile to `away`.
+    async fn strays(&self, copies: &Copies, away: &mut Vec<DriveId>) -> Result<Strays, Failure> {
         let mut strays = Strays::default();
         // As they are now: a session that had ended before its blob is looked up below will never commit.
         let sessions = self.inner.kv.sessions().await?;
@@ -167,6 +169,8 @@ impl Engine {
             let Some((id, bytes, named)) = lookups.next().await else { break };
             match named? {
                 None | Some(Named::Here) => {}
+                Some(Named::Unreadable(drive)) if away.contains(&drive) => {}
+                Some(Named::Unreadable(drive)) => away.push(drive),
                 Some(Named::Usable) => strays.usable.add(bytes),
                 Some(Named::NotThisCopy) => strays.collectable.add(bytes),
                 Some(Named::NoRecord) => match ended.get(&id.blob.session) {
@@ -189,9 +193,13 @@ impl Engine {
         Ok(strays)
     }
 
-    /// What the record of a copy's blob says of it; `None` when the copy has gone, or cannot be read.
+    /// What the record of a copy's blob says of it; `None` when the copy has gone, or its header is damaged.
     async fn is_named_now(&self, drive: DriveId, id: ShardId) -> Result<Option<Named>, Failure> {
-        let Ok(header) = self.inner.carrier.header(drive, id).await else { return Ok(None) };
+        let header = match self.inner.carrier.header(drive, id).await {
+            Ok(header) => header,
+            Err(ShardError::NotFound(_) | ShardError::Corrupt { .. }) => return Ok(None),
+            Err(_) => return Ok(Some(Named::Unreadable(drive))),
+        };
         let home = Home::of(BucketId::new(header.home));
         let Some(found) = self.inner.kv.get(&blob::key(home, id.blob)).await? else {
             return Ok(Some(Named::NoRecord));
@@ -216,6 +224,11 @@ impl Engine {
     /// [`Failure`]; some sessions may have been ended, the rest is as it was.
     #[runtime::boxed]
     pub async fn settle_strays_of(&self, sessions: &BTreeSet<SessionId>) -> Result<(), Failure> {
+        // An attempt that was cut short may have left one open. It would hold back all collection.
+        let known = self.inner.kv.sessions().await?;
+        for info in known.iter().filter(|info| info.ended.is_none() && info.label == SETTLED) {
+            self.inner.kv.end_session(info.id).await?;
+        }
         for session in sessions {
             let known = self.inner.kv.sessions().await?;
             match known.iter().find(|info| info.id == *session) {
@@ -223,10 +236,7 @@ impl Engine {
                 // It has been opened meanwhile, by whoever is settling beside us.
                 Some(_) => {}
                 None if is_forgotten(&*self.inner.kv, *session).await? => continue,
-                None => {
-                    let label = "unknown since metadata was restored";
-                    self.inner.kv.open_session(*session, label, self.now()).await?;
-                }
+                None => self.inner.kv.open_session(*session, SETTLED, self.now()).await?,
             }
             self.inner.kv.end_session(*session).await?;
         }
@@ -252,4 +262,6 @@ enum Named {
     NotThisCopy,
     Usable,
     NoRecord,
+    /// The drive has failed, so the record is not known.
+    Unreadable(DriveId),
 }

@@ -120,6 +120,18 @@ async fn what_a_restore_leaves_is_kept_until_it_is_settled() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn settling_again_ends_the_session_that_an_interrupted_attempt_has_opened() {
+    let world = World::new().await;
+    let session = SessionId::new(77);
+    lone_shard(&world, BlobId { session, sequence: 1 }).await;
+    let label = "unknown since metadata was restored";
+    world.kv.open_session(session, label, UnixMillis(0)).await.expect("opened");
+    let (found, _) = audit(&world.engine).await;
+    world.engine.settle_strays_of(&found.strays.unknown_sessions).await.expect("settled");
+    assert_eq!(judge_all(&world, &world.engine).await, [Orphan::Deleted]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_forgotten_session_has_ended_unless_a_restore_has_ended_it() {
     let world = World::new().await;
     let [plain, restored, unknown] = [77, 78, 79].map(SessionId::new);
