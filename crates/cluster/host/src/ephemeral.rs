@@ -14,8 +14,7 @@ use runtime::Clock;
 use runtime::disk::Disk;
 use tokio::net::{UdpSocket, lookup_host};
 
-use crate::home::{CERTIFICATE, COPY, FACTS, HomePaths, KEYS, MARKER, lies_in};
-use crate::metadata::restore_note;
+use crate::home::{CERTIFICATE, COPY, FACTS, HomePaths, KEYS, MARKER, RESTORE_NOTE, lies_in};
 use crate::node::{Facts, Reach};
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -36,7 +35,7 @@ pub fn discard_identity(disk: &dyn Disk, paths: &HomePaths) -> anyhow::Result<()
         facts.node
     );
     // `node.json` goes last, so that the next start completes a removal that was cut short.
-    for name in [COPY, MARKER, restore_note::NAME, KEYS, CERTIFICATE, FACTS] {
+    for name in [COPY, MARKER, RESTORE_NOTE, KEYS, CERTIFICATE, FACTS] {
         let path = paths.home.join(name);
         if paths.operator_files.iter().any(|own| lies_in(&path, own)) {
             continue;

@@ -41,6 +41,8 @@ pub struct ClusterForming<'a> {
     pub reach: &'a Reach,
     /// Its drives.
     pub data: &'a [PathBuf],
+    /// Those of them that are to replace lost drives.
+    pub accept_empty: &'a [PathBuf],
     /// Its metadata directory.
     pub meta: &'a Path,
     /// The disk of both.
@@ -87,6 +89,13 @@ impl ClusterForming<'_> {
         if self.peers().next().is_none() {
             return Ok(());
         }
+        // The start would refuse the flag later, and the join would leave a machine that never serves.
+        anyhow::ensure!(
+            self.accept_empty.is_empty(),
+            "--accept-empty cannot apply: this machine is empty and has no identity, so no lost drive was there. \
+             Nothing was changed. If a volume is missing, mount it again. Otherwise start without the flag, which \
+             joins as a new machine, and remove the former one with `undercroft node remove --forced`"
+        );
         let secret = self.secret.context(
             "this machine belongs to no cluster yet, and --join needs --join-secret (UNDERCROFT_JOIN_SECRET) for that. \
              Nothing was changed. Give the same secret to every machine",
@@ -335,6 +344,33 @@ mod tests {
         waits(first(Ok(new(b, a))), "spell it the same");
         waits(first(Ok(new(c, c))), "use one order");
         waits(next_step(b, a, &[(a, Ok(new(a, a))), (c, Ok(new(c, a)))]), "grpc://a:1 founds");
+    }
+
+    #[tokio::test]
+    async fn an_empty_machine_that_is_to_refill_a_drive_does_not_join() {
+        let urls = urls();
+        let reach = Reach {
+            url: urls[1].clone(),
+            listen: None,
+            zone: String::new(),
+            roles: crate::node::everything(),
+            is_ephemeral: false,
+        };
+        let root = soak::scratch();
+        let data = [root.path().join("drive")];
+        let disk: Arc<dyn Disk> = Arc::new(runtime::disk::RealDisk);
+        let forming = ClusterForming {
+            urls: &urls,
+            secret: None,
+            reach: &reach,
+            data: &data,
+            accept_empty: &data,
+            meta: &root.path().join("meta"),
+            disk: &disk,
+            runtime: &Runtime::real(),
+        };
+        let refusal = forming.run().await.expect_err("refused").to_string();
+        assert!(refusal.contains("no lost drive was there"), "{refusal}");
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! Not here: drives that fail single calls (the store of each calls itself suspect), and bringing their copies back,
 //! which is repair's work once a sweep was asked for.
 
+mod layout;
 mod orders;
 
 use std::path::{Path, PathBuf};
@@ -17,6 +18,7 @@ use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 use types::{DriveId, NodeId};
 
+pub use layout::LayoutWatch;
 pub use orders::{DriveOrders, NewDriveError, REFILL_ORDER_LIFETIME};
 
 use crate::cluster::{Cluster, Found, Maker, Places, look_at, on_thread, refilled, vacancy};

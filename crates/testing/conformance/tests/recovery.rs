@@ -151,6 +151,11 @@ fn a_restore_fences_the_former_majority_that_started_first() {
     let found = third.ask(&["meta", "reconcile", "--yes"]);
     assert!(found["unknown"]["shards"].as_u64() >= Some(5 * 3), "{found:#}");
     assert!(!servers[2].log().contains("ReplicaId"), "{}", servers[2].log());
+
+    // It may become the machine's only drive, and the next restore must count on from this one.
+    let added = second.home.path().join("added");
+    second.ask(&["drive", "add", &added.display().to_string()]);
+    until("a new drive knows of the restore", || added.join("meta/restore.json").exists());
 }
 
 #[test]

@@ -4,7 +4,7 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use conformance::{Machine, Place, back_off};
+use conformance::{Launch, Machine, Place, Scratch, back_off, undercroft};
 
 use crate::lifecycle::await_health;
 use crate::many_machines::impatient_fleet;
@@ -106,4 +106,17 @@ fn a_drive_that_returns_without_its_replica_gets_a_new_one() {
     std::fs::rename(&away, &drive).expect("a folder can be moved");
     await_condition("the drive has a new replica", || replica.exists());
     await_health(&fleet.servers[0], |health| health["status"] == "healthy");
+}
+
+#[test]
+fn the_metadata_does_not_move_while_its_directory_is_away() {
+    let scratch = Scratch::new();
+    let server = Launch::serve(&scratch, &["a", "b", "c"]).start().expect("it starts");
+    let marker = scratch.path().join("meta/engine.json");
+    std::fs::rename(&marker, marker.with_extension("away")).expect("a file can be moved");
+    server.finish_round("machine-files", Duration::from_secs(120));
+    let database = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let url = format!("postgres://user@{}/db", database.local_addr().expect("an address"));
+    let copy = ["meta", "copy", "--from=local", "--to", &url, "--meta=meta", "--data=a"];
+    undercroft(&scratch, &copy).refused("restart the server");
 }

@@ -200,11 +200,12 @@ async fn form_cluster(
     disk: &Arc<dyn Disk>,
     runtime: &Runtime,
 ) -> anyhow::Result<()> {
-    let (Mode::Serve { data, .. }, Some(reach)) = (&config.mode, &config.reach) else {
+    let (Mode::Serve { data, accept_empty }, Some(reach)) = (&config.mode, &config.reach) else {
         return Ok(());
     };
     let (urls, secret) = (&config.join, config.join_secret.as_ref());
-    ClusterForming { urls, secret, reach, data, meta: &config.meta, disk, runtime }.run().await?;
+    let meta = &config.meta;
+    ClusterForming { urls, secret, reach, data, accept_empty, meta, disk, runtime }.run().await?;
     files.reload()
 }
 

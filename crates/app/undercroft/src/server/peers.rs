@@ -150,7 +150,9 @@ pub(super) async fn take_part(
     keyring.fetch_if_missing().await;
     let reaper = DeadSessionReaper::new(node.clone(), kv.clone(), config.repair_after);
     let (engine, sweeps, known) = (engine.clone(), sweeps.clone(), records.clone());
-    let mut sync = SyncWorker::new(followed, engine, kv, known, keychain, sweeps);
+    let drives = control.drives.clone();
+    let admit = move |layout: &_| drives.admit(layout);
+    let mut sync = SyncWorker::new(followed, engine, kv, known, keychain, sweeps, admit);
     if let Store::Replicas(raft) = &cluster.store {
         node.rule_out_old_copy(raft, &mut sync).await?;
     }

@@ -21,7 +21,7 @@ use host::places::Mode;
 use host::restart::RestartCheck;
 use host::secrets::Keys;
 use host::secrets::admin_token;
-use host::watch::DriveWatch;
+use host::watch::{DriveWatch, LayoutWatch};
 use membership::nodes::Role;
 use membership::operators::OperatorToken;
 use objects::Engine;
@@ -122,6 +122,7 @@ pub(super) async fn serve_engine(
     let _counting = accepted::count_loss(&config.mode, cluster, &control).await;
     upkeep.into_iter().for_each(|worker| workers.start(worker));
     workers.start(watch);
+    start_layout_watch(&control);
     workers.start(census);
     // Ends with this function.
     let mut following = JoinSet::new();
@@ -295,6 +296,16 @@ async fn console_obstacle(config: &ServerConfig, start: &Start<'_>) -> Option<&'
 fn drive_watch(config: &ServerConfig, cluster: &Cluster, sweeps: Sweeps) -> DriveWatch {
     let is_dev = matches!(config.mode, Mode::Dev { .. });
     DriveWatch::new(cluster, is_dev, &config.meta, move || sweeps.ask())
+}
+
+fn start_layout_watch(control: &Control) {
+    if control.membership.is_none() {
+        control.workers.start(LayoutWatch {
+            kv: control.kv.clone(),
+            engine: control.engine.clone(),
+            drives: control.drives.clone(),
+        });
+    }
 }
 
 fn s3_config(

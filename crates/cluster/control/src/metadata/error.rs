@@ -112,6 +112,12 @@ pub enum MetadataError {
         "the metadata of this machine is not in replicas yet. Nothing was changed: restart it, and try again"
     )]
     SingleStore,
+    /// The next start would not find the marker of the move.
+    #[error(
+        "the metadata directory of this machine takes no writes, or its drive is offline or was removed. Nothing was \
+         changed: restart the server, and try again"
+    )]
+    NoHome,
     /// The move would prevent a rollback.
     #[error(
         "this move needs format 3. Nothing was changed: run `undercroft upgrade finalize` first"
@@ -166,6 +172,7 @@ impl OperationError for MetadataError {
             | Self::SameLocation
             | Self::WrongSource { .. }
             | Self::SingleStore
+            | Self::NoHome
             | Self::NotFinalized
             | Self::InUse(_)
             | Self::NoDrives

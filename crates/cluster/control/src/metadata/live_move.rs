@@ -62,6 +62,7 @@ impl Operation for MoveMetadata {
         let Control { store, runtime, .. } = control;
         // The claim comes first, because a concurrent move would change the marker.
         let claim = store.switch.claim()?;
+        check_home(control)?;
         let former = Marker::read(&*store.disk, &store.dir)?;
         check_source(former.as_ref(), from.as_ref())?;
         check_target(&*store.switch, &to).await?;
@@ -91,7 +92,7 @@ impl Operation for MoveMetadata {
         }
         let commit = async {
             // Writes are blocked now, so no table can appear after this check.
-            let checked = check_target(&*store.switch, &to).await;
+            let checked = check_target(&*store.switch, &to).await.and(check_home(control));
             checked.map_err(|error| TransferError::Remember(Refusal::from(error).message))?;
             replace_marker(&*store.disk, &store.dir, former, next)
         };
@@ -110,6 +111,11 @@ impl Operation for MoveMetadata {
             }
         }
     }
+}
+
+/// The marker goes into the home, and from there to the drives.
+fn check_home(control: &Control) -> Result<(), MetadataError> {
+    control.drives.files().home_arrivals().map(drop).ok_or(MetadataError::NoHome)
 }
 
 /// Refuses a target whose transactions are too small for the tables in `records`, or that a rollback could not open.

@@ -266,7 +266,6 @@ impl Operation for AddDrive {
         })
         .await?;
         let path = self.path.display().to_string();
-        control.drives.admit(drive.id, node, self.path);
         let note = format!(
             "Give --data {path} with each start from now on: without it the drive counts as missing."
         );

@@ -152,7 +152,8 @@ pub(crate) async fn publish(
         control.drives.follow(&published.layout);
     }
     let has_lost_drives = published.layout.drives.iter().any(|it| it.state == DriveRole::Out);
-    control.engine.set_layout(published.layout, published.geometry);
+    control.engine.set_layout(published.layout.clone(), published.geometry);
+    control.drives.admit(&published.layout);
     if has_lost_drives {
         // An upload that began earlier must not count its shards on those.
         control.engine.fence_older_layouts().await.map_err(unstored)?;

@@ -24,7 +24,7 @@ use super::survey::{self, Seen};
 use super::{Opener, STILL_TO_JOIN};
 use crate::home::has_copies;
 use crate::metadata::SessionOwner;
-use crate::metadata::restore_note::{ClusterRestore, RestoreNote};
+use crate::metadata::restore_note::ClusterRestore;
 use crate::node::{everything, label_of};
 use crate::places::{META_INSIDE, Mode};
 use crate::records::read_layout;
@@ -77,12 +77,11 @@ impl Opener<'_> {
             session,
             sequence: sequence.fetch_add(1, Ordering::Relaxed),
         });
-        let cluster = self.node.as_ref().and_then(|node| node.cluster()).unwrap_or_default();
-        let dirs = note_dirs(&self.disk, self.mode, self.meta, &cluster)?;
-        let note = own.map_or(Ok(None), |id| RestoreNote::newest(&*self.disk, &dirs, id))?;
-        let restore = note.map(|note| note.restore).filter(|_| adoption.is_first_start);
+        // Not from the disks, which may have failed since: the records would then wait for no machine.
+        let restore = self.node.as_ref().and_then(|node| node.followed_restore());
+        let restore = restore.filter(|_| adoption.is_first_start);
         let mut departed = BTreeSet::new();
-        if let Some(restore) = &restore {
+        if let Some(restore) = restore {
             let records = Records::new(kv.clone(), self.runtime.clone(), writer.clone());
             departed = update_machines(&records, restore, version::used(&**kv).await?).await?;
         }
@@ -100,7 +99,7 @@ impl Opener<'_> {
         let in_use: Vec<DriveId> =
             seen.iter().filter(has_files).filter_map(|seen| Some(seen.identity()?.drive)).collect();
         kv::transact(&self.runtime, || async {
-            let batch = changes(&**kv, restore.as_ref(), &has_left, &in_use).await?;
+            let batch = changes(&**kv, restore, &has_left, &in_use).await?;
             anyhow::Ok(kv::commit_known(&**kv, writer(), batch).await?)
         })
         .await?;

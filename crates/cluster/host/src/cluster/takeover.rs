@@ -18,9 +18,8 @@ use super::plan::present;
 use super::survey::{self, Found, Seen};
 use super::{RECOVERY_NOTE, Refusal, cannot};
 use crate::home::{
-    CERTIFICATE, CLOCK, COPY, FACTS, KEYS, MARKER, OLD_KEYS_COPY, REMADE, has_copies,
+    CERTIFICATE, CLOCK, COPY, FACTS, KEYS, MARKER, OLD_KEYS_COPY, REMADE, RESTORE_NOTE, has_copies,
 };
-use crate::metadata::restore_note::NAME as RESTORE_NOTE;
 use crate::metadata::{Engine, Marker, REPLICA, Survey};
 use crate::node::{Facts, OldDrives};
 use crate::places::{META_INSIDE, Mode, SINGLE};

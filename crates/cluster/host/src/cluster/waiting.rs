@@ -14,8 +14,9 @@ use crate::node::Node;
 /// The pause between two probes of the metadata.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 
-const STRANDED: &str = "the metadata does not answer yet: this machine has no replica and knows no other machine. Mount \
-     its missing drives. If it runs on an image from before the others joined, replace it: see docs/operate/replace.md";
+const STRANDED: &str = "the metadata does not answer yet; waiting for other machines, and none answers. Start them, \
+     and mount missing drives. If all machines that this one knows have left the cluster, or if it runs on an image \
+     from before the others joined, replace it: see docs/operate/replace.md";
 
 /// The majority may need a replica that was not there when the start began. Only a new start gives it all the checks that
 /// the others have passed.
@@ -42,10 +43,13 @@ impl Opener<'_> {
                 return Err(ReplicaAppeared(drive).into());
             }
             let why = self.check_admitted(&mut refusals).await?.unwrap_or(why);
-            if opened.is_empty() && node.known_machines() == 1 {
-                tracing::warn!(why, "{STRANDED}");
-            } else {
+            if node.hears_anybody() {
                 tracing::warn!(why, "the metadata does not answer yet; waiting for other machines");
+            } else {
+                let mut peers = node.machines();
+                peers.retain(|id, _| Some(*id) != node.id());
+                let known = Vec::from_iter(peers.into_values()).join(", ");
+                tracing::warn!(why, known, "{STRANDED}");
             }
             node.catch_up_with_peers().await;
             self.runtime.clock.sleep(ASK_AGAIN).await;

@@ -115,7 +115,7 @@ pub(super) fn content(disk: &dyn Disk, paths: &HomePaths) -> anyhow::Result<Cont
         files.0.extend(keys.map(|text| (KEYS.to_owned(), text.to_string())));
     }
     let generation = copies.newest().map_or(0, |copy| copy.generation);
-    Ok(Content { files, generation, key, is_unsaved: false })
+    Ok(Content { files, generation, key, ..Content::default() })
 }
 
 /// The newest copy of the access keys that an older program left.

@@ -33,7 +33,7 @@ pub(crate) use find::copy_marker;
 pub use find::{choose_among, has_copies, read_public};
 pub(crate) use modes::check_private;
 pub use names::{ADMIN_TOKEN, CERTIFICATE, COPY, FACTS, KEYRING, KEYS, MARKER, OLD_KEYS_COPY};
-pub(crate) use names::{CLOCK, REMADE};
+pub(crate) use names::{CLOCK, REMADE, RESTORE_NOTE};
 use spread::Spreader;
 pub(crate) use spread::{DriveSet, Sealing};
 
@@ -71,6 +71,7 @@ struct Shared {
 #[derive(Clone, Default)]
 struct Content {
     files: FileSet,
+    restore_note: Option<String>,
     /// Rises with each change.
     generation: u64,
     /// Seals the secrets on the drives.
@@ -191,6 +192,16 @@ impl MachineFiles {
         let written = runtime::timeout(spreader.clock(), patience, self.refresh()).await;
         let written = written.unwrap_or_else(|| Err(anyhow!("a disk does not answer")));
         written.with_context(|| format!("cannot write {}", self.path(name).display()))
+    }
+
+    /// From the next pass on, each directory that has the files also has this `restore.json`. `None` leaves that file
+    /// to the caller. Does not block.
+    pub(crate) fn carry_restore_note(&self, text: Option<String>) {
+        let mut content = self.content();
+        if content.restore_note != text {
+            content.restore_note = text;
+            content.generation += 1;
+        }
     }
 
     fn content(&self) -> MutexGuard<'_, Content> {

@@ -23,6 +23,8 @@ pub(crate) const REMADE: &str = "remade.json";
 pub const COPY: &str = "machine.copy.json";
 /// The copy of the access keys that programs of format 2 keep on each drive.
 pub const OLD_KEYS_COPY: &str = "credentials.copy.json";
+/// The newest restore. It is no part of the copy: each directory has the file itself, where release 0.4 looks for it.
+pub(crate) const RESTORE_NOTE: &str = "restore.json";
 /// The default file of the keyring.
 pub const KEYRING: &str = "keyring.json";
 

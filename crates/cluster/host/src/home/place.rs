@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 
 use runtime::disk::{Disk, File};
 
-use super::HomePaths;
-use super::copy::{FileSet, MachineCopy};
+use super::copy::MachineCopy;
 use super::marked_store::may_be_move;
-use super::names::{self, COPY, MARKER, OLD_KEYS_COPY};
+use super::names::{self, COPY, MARKER, OLD_KEYS_COPY, RESTORE_NOTE};
+use super::{Content, HomePaths};
 use crate::places::BACKUPS;
 use crate::small_file::{TEXT_MAX_BYTES, read_text, write_mounted};
 
@@ -22,15 +22,16 @@ pub(super) struct CopyPlace<'a> {
 }
 
 impl CopyPlace<'_> {
-    /// Replaces the copy `found` by `next`, whose files before sealing are `all`. After the first update in a process, a
+    /// Replaces the copy `found` by `next`, which was made from `content`. After the first update in a process, a
     /// file in the home changes only with its copy: an operator's edit must last until the next start.
     pub(super) fn update(
         &self,
         found: Option<&MachineCopy>,
         next: &MachineCopy,
-        all: &FileSet,
+        content: &Content,
         is_first: bool,
     ) -> anyhow::Result<()> {
+        let all = &content.files;
         let base = found.filter(|found| found.is_home && !is_first);
         if next.is_home {
             self.export(base, next)?;
@@ -52,7 +53,23 @@ impl CopyPlace<'_> {
                 self.shred(&path)?;
             }
         }
-        Ok(self.shred(&self.dir.join(OLD_KEYS_COPY))?)
+        self.shred(&self.dir.join(OLD_KEYS_COPY))?;
+        // Last: a start takes a current note as evidence that the marker in its directory is not from before the restore.
+        Ok(self.write_restore_note(content, &|| self.is_mounted())?)
+    }
+
+    /// A machine that forgot its last restore would number the next one too low, and its peers would overrule that.
+    pub(super) fn write_restore_note(
+        &self,
+        content: &Content,
+        is_mounted: &dyn Fn() -> bool,
+    ) -> io::Result<()> {
+        let Some(note) = &content.restore_note else { return Ok(()) };
+        let path = self.dir.join(RESTORE_NOTE);
+        if read_text(self.disk, &path).ok().flatten().as_deref() == Some(note) {
+            return Ok(());
+        }
+        write_mounted(self.disk, &path, note.as_bytes(), is_mounted)
     }
 
     /// Removes all files of the machine from a drive that has left the cluster.

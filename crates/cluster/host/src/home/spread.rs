@@ -66,6 +66,8 @@ struct PlaceState {
     was_written: bool,
     /// Set when the last visit left a current copy.
     is_current: bool,
+    /// The generation of the last copy that this process has left there.
+    generation: u64,
     /// Set when the last visit found that this process owns the directory.
     is_ours: bool,
     has_failed: bool,
@@ -154,7 +156,7 @@ impl MachineFiles {
     }
 
     /// A number above 0 that changes whenever the home returns; `None` while it is away. Does not block.
-    pub(crate) fn home_arrivals(&self) -> Option<u64> {
+    pub fn home_arrivals(&self) -> Option<u64> {
         let state = lock(&self.0.spreader.get()?.states).get(&self.paths().home)?.clone();
         state.is_current.then_some(state.arrivals)
     }
@@ -229,6 +231,7 @@ impl MachineFiles {
         let content = self.content().clone();
         // The files of a home follow with the next pass.
         let copy = MachineCopy { is_home: false, ..self.copy_of(&content, &target)? };
+        self.place(&target).write_restore_note(&content, is_mounted)?;
         copy.write(&*self.0.disk, &target.dir, is_mounted)
     }
 
@@ -308,12 +311,14 @@ impl MachineFiles {
         } else if !place.is_mounted() {
             return Ok(Outcome::Away);
         }
-        if is_home {
-            self.follow_move(&place)?;
-        } else if is_waiting {
+        if is_waiting && !is_home {
             return Ok(Outcome::Waits);
         }
         let found = MachineCopy::read(place.disk, place.dir).ok().flatten();
+        if is_home {
+            let is_rolled_back = found.as_ref().is_some_and(|it| it.generation < state.generation);
+            self.follow_move(&place, is_rolled_back)?;
+        }
         let content = self.content().clone();
         let generation = content.generation;
         match &found {
@@ -325,7 +330,7 @@ impl MachineFiles {
             _ => {}
         }
         let next = self.copy_of(&content, target)?;
-        match place.update(found.as_ref(), &next, &content.files, !state.was_written) {
+        match place.update(found.as_ref(), &next, &content, !state.was_written) {
             Err(_) if !place.is_mounted() => Ok(Outcome::Away),
             updated => updated.map(|()| Outcome::Holds(generation)),
         }
@@ -361,17 +366,16 @@ impl MachineFiles {
 
     /// A move changes the marker in the home first, because it decides between two stores in one step. Any other change
     /// under a running server is damage, or a disk that has returned to a snapshot.
-    fn follow_move(&self, home: &CopyPlace<'_>) -> anyhow::Result<()> {
+    fn follow_move(&self, home: &CopyPlace<'_>, is_rolled_back: bool) -> anyhow::Result<()> {
         let Some(found) = read_text(&*self.0.disk, &self.path(MARKER))? else { return Ok(()) };
-        match self.get(MARKER).filter(|known| !may_be_move(known, &found)) {
+        match self.get(MARKER).filter(|known| is_rolled_back || !may_be_move(known, &found)) {
             None => self.content().set(MARKER, &found),
-            Some(known)
-                if MarkedStore::of(&known).is_some() && MarkedStore::of(&found).is_none() =>
-            {
+            Some(known) if MarkedStore::of(&known).is_some() && known != found => {
                 write_mounted(home.disk, &self.path(MARKER), known.as_bytes(), &|| {
                     home.is_mounted()
                 })?;
-                tracing::warn!("{} was damaged, and is written again", self.path(MARKER).display());
+                let path = self.path(MARKER);
+                tracing::warn!("{} was damaged or old, and is written again", path.display());
             }
             Some(_) => {}
         }
@@ -413,6 +417,9 @@ impl Spreader {
             let is_current = matches!(outcome, Ok(Outcome::Holds(_)));
             state.arrivals += u64::from(is_current && !state.is_current);
             state.is_current = is_current;
+            if let Ok(Outcome::Holds(generation)) = outcome {
+                state.generation = *generation;
+            }
             state.is_ours = !matches!(outcome, Ok(Outcome::Away | Outcome::Removed));
             state.was_written |= state.is_current;
             state.has_failed = outcome.is_err() || (had_failed && !state.is_current);

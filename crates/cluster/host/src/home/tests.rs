@@ -182,9 +182,11 @@ fn only_a_move_changes_the_marker_of_a_running_server() {
     let files = machine.start();
     let known = || files.spread().map(|()| text(&files, MARKER)).expect("copied").expect("known");
 
-    machine.write("a/meta/engine.json", "rotten");
-    assert_eq!(known(), replicas);
-    assert_eq!(fs::read_to_string(home.join(MARKER)).expect("there"), replicas);
+    for rotten in ["rotten".to_owned(), replicas.replace(r#""c""#, r#""b""#)] {
+        machine.write("a/meta/engine.json", &rotten);
+        assert_eq!(known(), replicas);
+        assert_eq!(fs::read_to_string(home.join(MARKER)).expect("there"), replicas);
+    }
     // The home returns to a snapshot.
     machine.write("a/meta/engine.json", &single);
     machine.write("a/meta/machine.copy.json", &old_copy);
@@ -193,6 +195,9 @@ fn only_a_move_changes_the_marker_of_a_running_server() {
 
     let outside = mark("outside");
     assert_eq!(known(), outside);
+    machine.write("a/meta/engine.json", &single);
+    machine.write("a/meta/machine.copy.json", &old_copy);
+    assert_eq!(known(), outside, "a snapshot undoes no move");
     machine.write("a/meta/engine.json", &replicas);
     assert_eq!(known(), replicas, "the move was undone");
 }
@@ -205,6 +210,28 @@ fn a_disk_has_the_identity_before_it_becomes_the_only_drive() {
     DRIVES.iter().for_each(|name| fs::remove_dir_all(machine.path(name)).expect("removed"));
     files.prepare_drive(&machine.path("a"), &|| true).expect("written");
     assert_eq!(text(&machine.load().expect("read"), CERTIFICATE).as_deref(), Some("own"));
+}
+
+#[test]
+fn each_drive_that_has_the_files_has_the_restore_note() {
+    let machine = Machine::new(1);
+    let note_on = |drive: &str| fs::read_to_string(machine.path(drive).join("meta/restore.json"));
+    let files = machine.start();
+    machine.rename("c", "away");
+    files.carry_restore_note(Some("second".to_owned()));
+    files.spread().expect("copied");
+    machine.rename("away", "c");
+    let obstacle = machine.path("c/meta/restore.json.new");
+    fs::create_dir(&obstacle).expect("made");
+    files.spread().expect("copied");
+    assert!(files.holders().depends_on(DriveId::new(1), &[DriveId::new(3)]));
+
+    fs::remove_dir(obstacle).expect("removed");
+    files.spread().expect("copied");
+    files.prepare_drive(&machine.path("new"), &|| true).expect("written");
+    for drive in ["a", "b", "c", "new"] {
+        assert_eq!(note_on(drive).expect("there"), "second", "{drive}");
+    }
 }
 
 #[test]

@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use types::{NodeId, UnixMillis};
 
 use super::marker::{Engine, read_file, write_file};
+use crate::home::RESTORE_NOTE;
 
-pub(crate) const NAME: &str = "restore.json";
 const VERSION: u32 = 1;
 
 /// A metadata store that several machines can share.
@@ -139,6 +139,11 @@ impl RestoreNote {
         Self { v: VERSION, serial, node, restore, stage: RestoreStage::Notified, former }
     }
 
+    /// Whether the restore ran on the machine of this note, and is still pending.
+    pub(crate) fn waits_here(&self) -> bool {
+        !self.restore.is_active && self.restore.origin == self.node
+    }
+
     /// Greater for a later note of the same machine.
     pub(crate) fn order(&self) -> (u64, u64) {
         (self.restore.generation, self.serial)
@@ -146,7 +151,7 @@ impl RestoreNote {
 
     /// The copy in `dir`.
     pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> anyhow::Result<Option<Self>> {
-        let path = dir.join(NAME);
+        let path = dir.join(RESTORE_NOTE);
         let Some(bytes) = read_file(disk, &path)? else { return Ok(None) };
         let damaged = || {
             format!("{} is damaged: remove it, and the other machines supply it", path.display())
@@ -171,19 +176,29 @@ impl RestoreNote {
         let copies = dirs.iter().filter_map(|dir| Self::read(disk, dir).ok().flatten());
         let own = copies.filter(|note| note.node == node);
         let newest = own.max_by_key(Self::order);
-        if let (None, Some(first)) = (&newest, dirs.first()) {
-            Self::read(disk, first)?;
+        match (newest, dirs.first()) {
+            (None, Some(first)) => Ok(Self::read(disk, first)?.filter(|note| note.node == node)),
+            (newest, _) => Ok(newest),
         }
-        Ok(newest)
+    }
+
+    /// Makes this note count before its earlier copies.
+    pub(crate) fn count_change(&mut self) {
+        self.serial += 1;
+    }
+
+    pub(crate) fn text(&self) -> String {
+        // A structure of numbers and texts always has a JSON form.
+        serde_json::to_string(self).unwrap_or_default()
     }
 
     /// Writes a copy into each of `dirs`, and fails if none is durable.
     pub(crate) fn write(&mut self, disk: &dyn Disk, dirs: &[PathBuf]) -> anyhow::Result<()> {
-        self.serial += 1;
-        let bytes = serde_json::to_vec(self)?;
+        self.count_change();
+        let text = self.text();
         let failed = |dir: &PathBuf| {
-            let error = write_file(disk, dir, NAME, &bytes).err()?;
-            Some(format!("cannot write {}: {error}", dir.join(NAME).display()))
+            let error = write_file(disk, dir, RESTORE_NOTE, text.as_bytes()).err()?;
+            Some(format!("cannot write {}: {error}", dir.join(RESTORE_NOTE).display()))
         };
         let errors: Vec<String> = dirs.iter().filter_map(failed).collect();
         ensure!(errors.len() < dirs.len(), "{}", errors.join("; "));

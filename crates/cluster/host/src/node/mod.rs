@@ -47,6 +47,8 @@ pub(crate) use files::Facts;
 use joining::Door;
 use serving::{ForRecords, ForReplicas, Services};
 
+use crate::metadata::restore_note::ClusterRestore;
+
 pub use crate::home::{CERTIFICATE, FACTS};
 pub use certificate::{CERTIFICATE_ADVICE, certificate_fault, certificate_fault_at_rest};
 pub use connectivity::Connectivity;
@@ -128,6 +130,8 @@ pub struct Node {
     /// Unset with an outside database.
     history: OnceLock<HistoryId>,
     followed_revision: AtomicU64,
+    /// The restore whose fence this start has passed.
+    followed_restore: OnceLock<ClusterRestore>,
     runtime: Runtime,
 }
 
@@ -163,6 +167,7 @@ impl Node {
             metadata_read_at: Mutex::default(),
             history: OnceLock::new(),
             followed_revision: AtomicU64::new(0),
+            followed_restore: OnceLock::new(),
             runtime,
         };
         if let Some((facts, identity)) = found {

@@ -19,6 +19,11 @@ pub(super) struct FollowedRecords {
 }
 
 impl Node {
+    /// Before it has read the metadata, a machine admits only those that it knows, and those of which they tell.
+    pub(crate) fn hears_anybody(&self) -> bool {
+        self.directory.hears_anybody()
+    }
+
     pub(super) fn note_followed(&self, revision: Revision) {
         self.followed_revision.fetch_max(revision.0, Ordering::Relaxed);
     }

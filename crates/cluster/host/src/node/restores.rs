@@ -7,6 +7,7 @@ use net::{Answer, Link, Service};
 use types::NodeId;
 
 use super::Node;
+use crate::metadata::restore_note::ClusterRestore;
 
 impl Node {
     /// The URLs of the machines that it knows, itself included.
@@ -23,6 +24,14 @@ impl Node {
         // A restore may bring back a machine that was removed after its backup.
         self.directory.set_formerly_shut_out(Default::default());
         self.directory.replace(added.chain(self.directory.addresses()).collect(), None);
+    }
+
+    pub(crate) fn follow_restore(&self, restore: ClusterRestore) {
+        self.followed_restore.get_or_init(|| restore);
+    }
+
+    pub(crate) fn followed_restore(&self) -> Option<&ClusterRestore> {
+        self.followed_restore.get()
     }
 
     pub(crate) fn answer_restores(&self, answer: Arc<dyn Answer>) {

@@ -139,6 +139,7 @@ pub struct SyncWorker {
     records: Records,
     renewal: Renewal,
     sweeps: Sweeps,
+    on_layout: Box<dyn Fn(&Layout) + Send + Sync>,
     layout: Option<Revision>,
     /// Of the directory, when the ways to the drives were laid.
     routed: u64,
@@ -147,7 +148,8 @@ pub struct SyncWorker {
 }
 
 impl SyncWorker {
-    /// Tells `engine` and what is followed of all that changes in the records from now on.
+    /// Tells `engine` and what is followed of all that changes in the records from now on. `on_layout` gets each new
+    /// layout after the engine.
     pub fn new(
         followed: ClusterSync,
         engine: Engine,
@@ -155,6 +157,7 @@ impl SyncWorker {
         records: Records,
         keychain: Keychain,
         sweeps: Sweeps,
+        on_layout: impl Fn(&Layout) + Send + Sync + 'static,
     ) -> Self {
         let renewal = Renewal {
             id: followed.id,
@@ -170,6 +173,7 @@ impl SyncWorker {
             records,
             renewal,
             sweeps,
+            on_layout: Box::new(on_layout),
             layout: None,
             routed: 0,
             looked: None,
@@ -197,7 +201,8 @@ impl SyncWorker {
         }
         self.followed.route(&layout, &nodes);
         let geometry = objects::default_geometry(&layout);
-        self.engine.set_layout(layout, geometry);
+        self.engine.set_layout(layout.clone(), geometry);
+        (self.on_layout)(&layout);
         self.cut_as_asked().await?;
         self.layout = Some(revision);
         Ok(())

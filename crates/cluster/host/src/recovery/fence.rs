@@ -14,6 +14,7 @@ use types::NodeId;
 use super::exchange::{Standing, Standings};
 use super::rules;
 use crate::cluster::{Opener, Remake, note_dirs, on_thread};
+use crate::home::MachineFiles;
 use crate::metadata::restore_note::{RestoreNote, RestoreStage, SharedStore};
 use crate::metadata::{Engine, Marker};
 use crate::node::Node;
@@ -22,6 +23,9 @@ use crate::node::Node;
 const FIRST_CALLS: Duration = Duration::from_secs(1);
 const REMINDER: Duration = Duration::from_secs(10);
 const DISK_PATIENCE: Duration = Duration::from_secs(5);
+const OVERRULED: &str = "the restore that ran on this machine has no effect, because the cluster follows another one. To \
+                         restore its backup, wait until this machine serves, stop all machines, and run `undercroft \
+                         meta restore` again";
 
 /// A restore has replaced the metadata that this process uses. The process must start again.
 #[derive(Debug, thiserror::Error)]
@@ -35,8 +39,10 @@ pub struct RestoreFence {
     node: Arc<Node>,
     disk: Arc<dyn Disk>,
     clock: Arc<dyn Clock>,
-    /// The directories with a copy of the note.
+    /// The directories that had a copy of the note at the start.
     dirs: Vec<PathBuf>,
+    /// Keeps the note of a running server on its drives, also on those that join later.
+    files: MachineFiles,
     note: Option<RestoreNote>,
     /// The store that the marker names.
     store: Option<SharedStore>,
@@ -64,6 +70,9 @@ impl RestoreFence {
             }
             runtime::timeout(&*fence.clock, REMINDER, news.changed()).await;
         }
+        if let Some(note) = &fence.note {
+            fence.node.follow_restore(note.restore.clone());
+        }
         Ok(Some(fence))
     }
 
@@ -71,23 +80,35 @@ impl RestoreFence {
     pub async fn superseded(mut self) -> Superseded {
         let mut news = self.standings.peers.subscribe();
         loop {
-            if let Some(note) = self.newer_note() {
-                let (mut copy, disk, mut dirs) =
-                    (note.clone(), self.disk.clone(), self.dirs.clone());
-                // If this fails, the peers repeat the news at the next start.
-                let written = on_thread("restore-note", move || {
-                    dirs.retain(|dir| disk.exists(dir).unwrap_or(false));
-                    copy.write(&*disk, &dirs)
-                });
-                runtime::timeout(&*self.clock, DISK_PATIENCE, written).await;
+            if let Some(mut note) = self.newer_note() {
                 if note.stage != RestoreStage::Applied {
-                    return Superseded(note.restore.origin);
+                    let origin = note.restore.origin;
+                    self.store_news(note).await;
+                    return Superseded(origin);
                 }
+                note.count_change();
                 self.publish(note);
             }
             // `self` keeps the sender alive.
             let _ = news.changed().await;
         }
+    }
+
+    /// Writes a note with which this process ends. If that fails, the peers repeat the news at the next start.
+    async fn store_news(&self, mut note: RestoreNote) {
+        self.files.carry_restore_note(None);
+        let mut dirs = self.files.directories();
+        if dirs.is_empty() {
+            dirs.clone_from(&self.dirs);
+        }
+        // The home comes first, because a drive may hang.
+        dirs.sort_by_key(|dir| *dir != self.files.paths().home);
+        let disk = self.disk.clone();
+        let written = on_thread("restore-note", move || {
+            dirs.retain(|dir| disk.exists(dir).unwrap_or(false));
+            note.write(&*disk, &dirs)
+        });
+        runtime::timeout(&*self.clock, DISK_PATIENCE, written).await;
     }
 
     fn open(opener: &Opener<'_>, node: Arc<Node>) -> anyhow::Result<Self> {
@@ -121,7 +142,8 @@ impl RestoreFence {
         node.answer_restores(standings.clone());
         let mut exchange = JoinSet::new();
         exchange.spawn(standings.clone().spread(node.clone(), clock.clone()));
-        Ok(Self { node, disk, clock, dirs, note, store, standings, _exchange: exchange })
+        let files = opener.files.clone();
+        Ok(Self { node, disk, clock, dirs, files, note, store, standings, _exchange: exchange })
     }
 
     /// The note that follows from the peers' standings, if it differs from the current one.
@@ -164,6 +186,9 @@ impl RestoreFence {
             tracing::warn!(
                 "the metadata was restored on machine {origin}: this machine gives up its own"
             );
+            if self.note.as_ref().is_some_and(RestoreNote::waits_here) {
+                tracing::warn!("{OVERRULED}");
+            }
             remake.add_former(&mut note.former, &opener.runtime);
             note.write(&*self.disk, &self.dirs)?;
             // This marker also stops an older release.
@@ -252,6 +277,7 @@ impl RestoreFence {
     }
 
     fn publish(&mut self, note: RestoreNote) {
+        self.files.carry_restore_note(Some(note.text()));
         if self.note.as_ref() != Some(&note) {
             self.standings.own.send_modify(|own| own.note = Some(note.clone()));
             self.note = Some(note);

@@ -186,9 +186,7 @@ impl RestoreOrigin {
     /// # Errors
     /// When none waits, or the disk fails.
     pub fn declare_lost(self) -> anyhow::Result<()> {
-        let waits =
-            |note: &RestoreNote| !note.restore.is_active && note.restore.origin == self.node;
-        let mut note = self.previous.filter(waits).context(
+        let mut note = self.previous.filter(RestoreNote::waits_here).context(
             "no restore waits on this machine. Nothing was changed. Give --lost where `meta restore` ran, or together \
              with a backup",
         )?;

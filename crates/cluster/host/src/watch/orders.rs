@@ -85,6 +85,8 @@ struct Asked {
     own: HashSet<DriveId>,
     /// Those that may be made anew in their empty places.
     refill: HashMap<DriveId, RefillOrder>,
+    /// Those that were made, and that the layout does not have yet.
+    expected: Vec<Watched>,
     /// Those that the watch does not know yet.
     new: Vec<Watched>,
 }
@@ -110,7 +112,7 @@ impl DriveOrders {
     }
 
     /// Makes the directory at `path` a drive of this `node`. The `layout` does not have it yet. A drive that has left
-    /// the layout keeps its id and its shards.
+    /// the layout keeps its id and its shards. It comes into service through [`Self::admit`].
     ///
     /// # Errors
     /// When there is something in it, or the disk fails.
@@ -121,9 +123,10 @@ impl DriveOrders {
         node: NodeId,
         layout: Layout,
     ) -> Result<Drive, NewDriveError> {
-        let (maker, path) = (self.maker.clone(), path.to_owned());
+        let maker = self.maker.clone();
+        let place = path.to_owned();
         let removed = layout.removed.clone();
-        let made = on_thread("drive-make", move || make(&maker, &path, node, &layout));
+        let made = on_thread("drive-make", move || make(&maker, &place, node, &layout));
         let drive = made.await.map_err(|_| NewDriveError::NoThread)??;
         // A place that had a replica gets no new one without this.
         if let Some(keeper) = &self.keeper
@@ -131,15 +134,22 @@ impl DriveOrders {
         {
             keeper.replace(drive.id);
         }
+        let mut asked = self.asked();
+        asked.expected.retain(|earlier| earlier.id != drive.id);
+        asked.expected.push(Watched::new(drive.id, node, path.to_owned()));
         Ok(drive)
     }
 
-    /// A drive that was made, and that the layout has, comes into service within seconds.
-    pub fn admit(&self, id: DriveId, node: NodeId, path: PathBuf) {
-        self.places.set(id, Place { path: Some(path.clone()), trouble: None });
-        let mut asked = self.asked();
-        asked.own.insert(id);
-        asked.new.push(Watched::new(id, node, path));
+    /// The drives that were made, and that `layout` has, come into service within seconds. The workers that follow the
+    /// layout call this too, because a change may commit although its command has failed.
+    pub fn admit(&self, layout: &Layout) {
+        let Asked { own, expected, new, .. } = &mut *self.asked();
+        let is_recorded = |it: &mut Watched| layout.drive(it.id).is_some_and(|d| d.node == it.node);
+        for drive in expected.extract_if(.., is_recorded) {
+            self.places.set(drive.id, Place { path: Some(drive.path.clone()), trouble: None });
+            own.insert(drive.id);
+            new.push(drive);
+        }
     }
 
     /// Lets the drive be recreated if its directory is empty within [`REFILL_ORDER_LIFETIME`]. Returns `false` if the

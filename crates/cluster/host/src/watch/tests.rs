@@ -4,8 +4,9 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use net::{DriveState, ShardTransport as _};
-use runtime::Runtime;
+use objects::{Engine, EngineConfig, KeySources, UpkeepOptions};
 use runtime::disk::RealDisk;
+use runtime::{Runtime, Throttle};
 use shards::Identity;
 use tempfile::TempDir;
 
@@ -13,6 +14,7 @@ use super::*;
 use crate::cluster::Opener;
 use crate::metadata::Wishes;
 use crate::places::Mode;
+use crate::records::change_layout;
 
 /// A cluster that is watched, but for its engine.
 struct Place {
@@ -95,6 +97,25 @@ impl Place {
                 clock.sleep(Duration::from_millis(2)).await;
             }
         }
+    }
+
+    async fn start_engine(&self) -> Engine {
+        let runtime = self.cluster.maker.runtime().clone();
+        let config = EngineConfig {
+            kv: self.cluster.kv.clone(),
+            carrier: self.cluster.carrier.clone(),
+            layout: self.cluster.layout.clone(),
+            geometry: self.cluster.geometry,
+            throttle: Arc::new(Throttle::new(runtime.clock.clone(), 1.0)),
+            runtime,
+            region: String::new(),
+            label: "test".to_owned(),
+            memory_budget_bytes: 256 << 20,
+            cache_bytes: 0,
+            keys: KeySources { keyring: None, service: None },
+            upkeep: UpkeepOptions::default(),
+        };
+        Engine::start(config).await.expect("starts")
     }
 
     async fn close(self) {
@@ -319,4 +340,30 @@ fn verdicts() {
     }
     assert_eq!(judged(false, own(), false, false), Verdict::Back);
     assert_eq!(judged(false, unreadable(), false, true), Verdict::Away(why()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_drive_comes_into_service_when_its_record_lands_without_the_command() {
+    let mut place = Place::new(false).await;
+    let engine = place.start_engine().await;
+    let kv = place.cluster.kv.clone();
+    let orders = place.watch.orders();
+    let mut follower =
+        LayoutWatch { kv: kv.clone(), engine: engine.clone(), drives: orders.clone() };
+    let node = place.cluster.layout.drives[0].node;
+    let drive = orders.make(&place.path("added"), node, engine.layout()).await.expect("made");
+    let id = drive.id;
+    orders.admit(&engine.layout());
+    place.look_around().await;
+    assert!(place.cluster.carrier.store_of(id).is_none(), "the layout lacks it");
+
+    let own = engine.clone();
+    let writer = Arc::new(move || own.next_batch_id());
+    let runtime = place.cluster.maker.runtime().clone();
+    let added = change_layout(kv, runtime, writer, |layout| layout.with_drive(drive.clone()));
+    added.await.expect("stored");
+    follower.step().await.expect("a step");
+    assert!(engine.layout().drive(id).is_some());
+    place.until("open", |place| place.cluster.carrier.store_of(id).is_some()).await;
+    place.close().await;
 }
