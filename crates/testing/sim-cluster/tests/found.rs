@@ -131,3 +131,8 @@ fn a_read_finds_a_shard_that_has_left_a_hanging_drive() {
 fn a_machine_whose_voters_are_unheard_is_not_removed() {
     replay(56986);
 }
+
+#[test]
+fn a_machine_whose_drives_were_all_replaced_can_restore_again() {
+    replay(58073);
+}

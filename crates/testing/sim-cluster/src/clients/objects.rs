@@ -23,6 +23,7 @@ const LIFECYCLE: &str = "<LifecycleConfiguration><Rule><Status>Enabled</Status><
     <Expiration><Days>3</Days></Expiration></Rule></LifecycleConfiguration>";
 const LIFECYCLE_MD5: &str = "bvflRPGxNke+DN/+D05wRg==";
 const SLOW_TIME_MAX: Duration = Duration::from_secs(40);
+const RIGHT_BYTES: &str = "a read returns the written bytes";
 
 #[derive(Default)]
 pub(super) struct ObjectState {
@@ -207,8 +208,25 @@ impl Clients {
                 let request = Request::new("DELETE", path(&key));
                 self.write_object(server, &key, request, What::Delete(None)).await.map(drop)
             }
+            (3, Some((key, content))) => self.get_range(server, &key, content).await,
             _ => self.put_new(server, self.any_content(), Slowness::default()).await.map(drop),
         }
+    }
+
+    /// Reads a part of a kept object.
+    async fn get_range(&self, server: &Server, key: &str, content: Content) -> Checked {
+        let dice = &self.site.dice;
+        let from = dice.within(0..=content.0 - 1);
+        let end = content.0.min(from + dice.one_of(&SIZES));
+        let range = format!("bytes={from}-{}", end - 1);
+        let request = Request::new("GET", path(key)).header("range", range.clone());
+        let Answer::Success(response) = self.s3(server, request, &[]).await? else { return Ok(()) };
+        let written = content.bytes(from, end);
+        let has_all = response.body.len() == written.len();
+        if written.starts_with(&response.body) && (has_all || !response.is_whole) {
+            return Ok(());
+        }
+        Err(Finding::new(RIGHT_BYTES, format!("{range} of {key} differ")))
     }
 
     async fn upload_in_parts(&self, server: &Server) -> Checked {
@@ -321,8 +339,5 @@ fn verified(key: &str, response: &Response) -> Checked<Content> {
     if response.body == content.bytes(0, response.body.len() as u64) {
         return Ok(content);
     }
-    Err(Finding::new(
-        "a read returns the written bytes",
-        format!("{key} of {} bytes differs", content.0),
-    ))
+    Err(Finding::new(RIGHT_BYTES, format!("{key} of {} bytes differs", content.0)))
 }

@@ -17,7 +17,9 @@ impl Operator<'_> {
     /// The drives below which the operator does not shrink the cluster.
     pub(super) fn drives_min(&self) -> usize {
         let of_geometry = self.site.plan.geometry.map_or(0, |[data, parity]| data + parity);
-        of_geometry.max(self.site.plan.drives.iter().sum::<usize>().min(3))
+        let at_first = self.site.plan.drives.iter().sum::<usize>().min(3);
+        // A drive with flipped bits is destroyed later, which the metadata survives only with three replicas.
+        of_geometry.max(if self.rotten_drive().is_some() { 3 } else { at_first })
     }
 
     pub(super) async fn add_drive(&self) -> Checked {
@@ -107,7 +109,8 @@ impl Operator<'_> {
     }
 
     pub(super) async fn join(&self, drives: usize) -> Checked {
-        let server = self.site.add_server(drives, !self.is_finalized.get());
+        let is_former_in_use = self.site.servers().iter().any(|it| it.runs_former_release());
+        let server = self.site.add_server(drives, is_former_in_use);
         let mut attempts = 0;
         self.until(&format!("for {server} to join"), async || {
             let created = self.run(&self.site.running_server(), "token create --json").await;

@@ -134,7 +134,11 @@ impl<'a> Operator<'a> {
             OperatorJob::AddMachine => self.add_machine().await?,
             OperatorJob::RetireMachine => self.retire_machine().await?,
             OperatorJob::BackUpOrRestore => self.back_up_or_restore().await?,
-            OperatorJob::TakeSnapshots => self.take_snapshots().await,
+            OperatorJob::TakeSnapshots => {
+                // The image of a drive that was just added would lack the identity of its machine.
+                self.site.sleep(Duration::from_secs(2)).await;
+                self.take_snapshots().await;
+            }
             OperatorJob::TryLoss => self.try_losses().await?,
         }
         Ok(())
@@ -202,10 +206,15 @@ impl<'a> Operator<'a> {
     async fn insist(&self, server: Option<&Rc<Server>>, line: &str) -> Checked<String> {
         self.until(&format!("for `{line}`"), async || {
             let server = server.cloned().unwrap_or_else(|| self.site.running_server());
-            let result = self.run(&server, line).await;
-            if result.is_success { Ok(result.output) } else { Err(result.errors + &result.output) }
+            self.output_of(&server, line).await
         })
         .await
+    }
+
+    /// The output of a command, or all that it said if it failed.
+    async fn output_of(&self, server: &Server, line: &str) -> Result<String, String> {
+        let result = self.run(server, line).await;
+        if result.is_success { Ok(result.output) } else { Err(result.errors + &result.output) }
     }
 
     /// The entry of `drive list` on `server`, or `None` if the list lacks the drive.

@@ -99,7 +99,11 @@ impl Operator<'_> {
             self.remove(Removal::Machine(&id, None), true).await?;
         }
         self.clients.set_state(ClientState::Working).await;
-        self.insist(Some(first), "meta reconcile --yes").await?;
+        self.until("for a reconciliation of all drives", async || {
+            let said = self.output_of(first, "meta reconcile --yes").await?;
+            if said.contains("reconcile again") { Err(said) } else { Ok(()) }
+        })
+        .await?;
         self.take_snapshots().await;
         Ok(())
     }

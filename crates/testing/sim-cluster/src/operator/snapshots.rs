@@ -33,7 +33,7 @@ impl Operator<'_> {
         let spare_machines = health["metadata"]["machines_may_be_lost_now"].as_u64();
         for server in servers {
             server.may_snapshot_lead_alone.set(spare_machines.is_none_or(|count| count == 0));
-            copy_disks(&server, |disk| site.world.snapshot(disk));
+            self.copy_disks(&server, |disk| site.world.snapshot(disk));
         }
     }
 
@@ -41,18 +41,18 @@ impl Operator<'_> {
     pub(super) fn snapshot_stopped(&self, server: &Server) {
         self.site.timeline.count("a stopped machine is copied");
         server.may_snapshot_lead_alone.set(false);
-        copy_disks(server, |disk| self.site.world.copy(disk));
+        self.copy_disks(server, |disk| self.site.world.copy(disk));
     }
 
     pub(super) fn has_snapshots(&self, server: &Server) -> bool {
-        images_of(server).is_some()
+        // The operator replaces no gateway.
+        images_of(server).is_some() && (!server.is_gateway || self.knows_a_peer(server))
     }
 
     /// Starts a machine that is off from its snapshots.
     pub(super) async fn roll_back_machine(&self, server: &Rc<Server>, outage: Outage) -> Checked {
         let site = self.site;
-        let leads_alone = server.may_snapshot_lead_alone.get();
-        let fate = match leads_alone {
+        let fate = match server.may_snapshot_lead_alone.get() {
             true => "a machine returns in a state in which it may lead alone",
             false => "a machine returns in an earlier state",
         };
@@ -64,7 +64,7 @@ impl Operator<'_> {
             site.timeline.count(fate);
             server.end_outage(site, outage);
         };
-        self.roll_back(server, leads_alone, restore).await
+        self.roll_back(server, self.needs_meeting(server), restore).await
     }
 
     /// Plugs a drive in with the content of `image`.
@@ -81,41 +81,56 @@ impl Operator<'_> {
             site.timeline.count(FATE);
             drive.plug_in(site);
         };
-        self.roll_back(&server, is_whole_machine && server.may_snapshot_lead_alone.get(), restore)
-            .await
+        self.roll_back(&server, is_whole_machine && self.needs_meeting(&server), restore).await
     }
 
     /// A machine that may hold a majority of the metadata replicas must reach the others after `restore`, as
-    /// docs/operate/health.md demands.
+    /// docs/operate/health.md demands. One that cannot find them is replaced.
     async fn roll_back(
         &self,
         server: &Server,
-        leads_alone: bool,
+        needs_meeting: bool,
         restore: impl FnOnce(),
     ) -> Checked {
         let site = self.site;
-        let calm = if leads_alone { Some(self.weather.freeze_when_calm().await) } else { None };
+        let calm = if needs_meeting { Some(self.weather.freeze_when_calm().await) } else { None };
         site.had_rollback.set(true);
         self.note_destruction();
         restore();
+        // The image names the machines that have left since.
+        self.machine_removed_at.update(|removed_at| removed_at.map(|_| site.world.now()));
         if calm.is_some() {
             site.sleep(MEETING_TIME).await;
         }
         drop(calm);
-        // All its drives are mounted, so the other half of the advice applies.
-        if leads_alone
+        // All its drives are mounted, so the last part of the advice applies.
+        if needs_meeting
+            && !server.is_gateway
             && server.stranded_at.get().is_some_and(|at| at + MEETING_TIME / 2 > site.world.now())
         {
+            site.timeline.count("a machine returns, and knows none of the others");
             self.replace_machine(server).await?;
         }
         Ok(())
     }
-}
 
-fn copy_disks(server: &Server, image_of: impl Fn(DiskId) -> DiskImage) {
-    server.root_snapshot.replace(Some(image_of(server.root)));
-    for drive in server.drives() {
-        drive.snapshot.replace(Some(image_of(drive.disk())));
+    fn needs_meeting(&self, server: &Server) -> bool {
+        server.may_snapshot_lead_alone.get() || !self.knows_a_peer(server)
+    }
+
+    /// Whether a machine from the time of the snapshot of `server` can still answer it.
+    fn knows_a_peer(&self, server: &Server) -> bool {
+        let former = server.snapshot_peers.borrow();
+        server.peers(self.site).iter().any(|it| former.contains(&it.machine))
+    }
+
+    fn copy_disks(&self, server: &Server, image_of: impl Fn(DiskId) -> DiskImage) {
+        let machines = self.site.servers().into_iter().map(|it| it.machine);
+        server.snapshot_peers.replace(machines.filter(|it| *it != server.machine).collect());
+        server.root_snapshot.replace(Some(image_of(server.root)));
+        for drive in server.drives() {
+            drive.snapshot.replace(Some(image_of(drive.disk())));
+        }
     }
 }
 

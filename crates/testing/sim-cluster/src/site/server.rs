@@ -40,9 +40,11 @@ pub(crate) struct Server {
     pub(crate) root_snapshot: RefCell<Option<DiskImage>>,
     /// Whether the machine may have held a majority of the metadata replicas at its snapshot.
     pub(crate) may_snapshot_lead_alone: Cell<bool>,
+    /// The other machines that were in service at its snapshot.
+    pub(crate) snapshot_peers: RefCell<Vec<MachineId>>,
     /// The last words of its last server, if that has ended with an error.
     refusal: RefCell<Option<String>>,
-    /// When its start last said that it has no way to the metadata.
+    /// When its start last said that no machine answers, and knew none that could.
     pub(crate) stranded_at: Cell<Option<Duration>>,
     pub(crate) zone: Option<usize>,
     pub(crate) is_gateway: bool,
@@ -99,6 +101,7 @@ impl Site {
             root,
             root_snapshot: RefCell::default(),
             may_snapshot_lead_alone: Cell::new(true),
+            snapshot_peers: RefCell::default(),
             refusal: RefCell::default(),
             stranded_at: Cell::default(),
             zone: index.checked_rem(self.plan.zones),
@@ -225,8 +228,12 @@ impl Server {
             arguments
                 .extend(["--backup-on-drives".to_owned(), format!("--backup-every={interval}")]);
         }
-        let empty =
-            self.drives().into_iter().filter(|it| it.is_accepted_empty.get() && it.is_plugged_in());
+        // The manual says to give the flag once: a later start refuses it.
+        let is_empty = |drive: &Rc<Drive>| {
+            let identity = site.world.read_file(self.machine, &format!("{drive}/drive.json"));
+            drive.is_accepted_empty.get() && drive.is_plugged_in() && identity.is_none()
+        };
+        let empty = self.drives().into_iter().filter(is_empty);
         arguments.extend(empty.map(|drive| format!("--accept-empty={drive}")));
         if self.runs_former_release() {
             arguments.push(format!("--speaks={FORMER_FORMAT}"));
@@ -355,7 +362,7 @@ impl Server {
             if BROKEN_INVARIANTS.iter().any(|sign| line.contains(sign)) {
                 site.report(Finding::new("no last safeguard is needed", format!("{self}: {line}")));
             }
-            if line.contains("knows no other machine") {
+            if line.contains("and none answers") && !self.names_a_peer(site, &line) {
                 self.stranded_at.set(Some(site.world.now()));
             }
             last_line = line;
@@ -373,6 +380,19 @@ impl Server {
 
 /// The operator's ways to a machine.
 impl Server {
+    /// The other machines in service that have power.
+    pub(crate) fn peers(&self, site: &Site) -> Vec<Rc<Server>> {
+        let mut peers = site.servers();
+        peers.retain(|it| it.index != self.index && it.has_power());
+        peers
+    }
+
+    /// Whether a line of the log has one of [`Self::peers`] among the machines that this one knows.
+    fn names_a_peer(&self, site: &Site, line: &str) -> bool {
+        let (_, known) = line.rsplit_once("known=").expect("the line lists the known machines");
+        self.peers(site).iter().filter_map(|it| it.node_url(site)).any(|url| known.contains(&url))
+    }
+
     /// Runs `undercroft` with the words of `line`.
     pub(crate) async fn run(&self, site: &Site, line: &str) -> CommandOutput {
         if !self.has_power() {
