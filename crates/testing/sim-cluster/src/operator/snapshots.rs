@@ -11,6 +11,8 @@ use crate::site::{Drive, Outage, Server};
 
 /// The time in which a machine that has started on an old image meets the others.
 const MEETING_TIME: Duration = Duration::from_secs(10);
+/// A start that finds none of them says so after the deadline of its first read.
+const STRANDING_TIME: Duration = Duration::from_secs(25);
 
 impl Operator<'_> {
     pub(super) async fn take_snapshots(&self) {
@@ -99,19 +101,28 @@ impl Operator<'_> {
         restore();
         // The image names the machines that have left since.
         self.machine_removed_at.update(|removed_at| removed_at.map(|_| site.world.now()));
-        if calm.is_some() {
-            site.sleep(MEETING_TIME).await;
-        }
+        let is_stranded = needs_meeting && !self.await_meeting(server).await;
         drop(calm);
         // All its drives are mounted, so the last part of the advice applies.
-        if needs_meeting
-            && !server.is_gateway
-            && server.stranded_at.get().is_some_and(|at| at + MEETING_TIME / 2 > site.world.now())
-        {
+        if is_stranded && !server.is_gateway {
             site.timeline.count("a machine returns, and knows none of the others");
             self.replace_machine(server).await?;
         }
         Ok(())
+    }
+
+    /// Returns `false` if the machine waits, and says that it knows none that could answer.
+    async fn await_meeting(&self, server: &Server) -> bool {
+        let site = self.site;
+        let began = site.world.now();
+        site.sleep(MEETING_TIME).await;
+        while !server.is_ready(site).await && site.world.now() < began + STRANDING_TIME {
+            if server.stranded_at.get().is_some_and(|at| at > began) {
+                return false;
+            }
+            site.sleep(Duration::from_secs(1)).await;
+        }
+        true
     }
 
     fn needs_meeting(&self, server: &Server) -> bool {

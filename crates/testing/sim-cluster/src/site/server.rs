@@ -31,6 +31,8 @@ const BROKEN_INVARIANTS: [&str; 4] = [
     "garbage records cannot be read",
     "messages cannot be read and were skipped",
 ];
+/// A server logs the second, and often goes on.
+const PANICS: [&str; 2] = ["panicked", "a fault of ours (panic)"];
 
 pub(crate) struct Server {
     index: usize,
@@ -356,7 +358,7 @@ impl Server {
         let mut last_line = String::new();
         while let Some(line) = site.world.error_line(process).await {
             read(&line);
-            if line.contains("panicked") {
+            if PANICS.iter().any(|sign| line.contains(sign)) {
                 crash(format!("{self}: {line}"));
             }
             if BROKEN_INVARIANTS.iter().any(|sign| line.contains(sign)) {
