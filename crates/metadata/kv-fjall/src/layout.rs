@@ -5,13 +5,17 @@
 //! made anew beside what is there. So as soon as a store holds something, all that says what belongs to it has to be
 //! there. It is made before the first batch is written, and is durable then, so that no crash leaves less.
 //!
-//! Not here: what the files contain. Of several journals one that is missing is not noticed.
+//! The list of a keyspace's tables has a checksum that the library never compares, so that is done here. A flipped bit
+//! in the list could bring old records back.
+//!
+//! Not here: what the other files contain. Of several journals one that is missing is not noticed.
 
 use std::io;
 use std::path::Path;
 
 use kv::KvError;
 use runtime::disk::Disk;
+use twox_hash::XxHash3_128;
 
 use super::journal::{KEYSPACES_DIR, VERSION_FILE};
 use super::record::damaged;
@@ -91,7 +95,33 @@ pub(super) fn check(
             format!("{} of its {keyspaces} directories in {KEYSPACES_DIR}", keyspaces - there);
         return Err(missing(dir, &lack));
     }
+    for space in &spaces {
+        let space = dir.join(KEYSPACES_DIR).join(space.number.to_string());
+        if !has_whole_list(disk, &space).map_err(failed)? {
+            return Err(damaged(&format!(
+                "the list of tables in {} is missing or damaged, so the store is not opened; nothing was changed",
+                space.display()
+            )));
+        }
+    }
     Ok(Stage::Made)
+}
+
+/// `current` begins with the number of the list, and its XXH3-128. Both are little-endian.
+fn has_whole_list(disk: &dyn Disk, space: &Path) -> io::Result<bool> {
+    let current = read(disk, &space.join(CURRENT_FILE))?;
+    let Some((number, rest)) = current.split_first_chunk() else { return Ok(false) };
+    let Some(checksum) = rest.first_chunk() else { return Ok(false) };
+    let list = space.join(format!("v{}", u64::from_le_bytes(*number)));
+    Ok(disk.exists(&list)?
+        && XxHash3_128::oneshot(&read(disk, &list)?) == u128::from_le_bytes(*checksum))
+}
+
+fn read(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
+    let file = disk.open(path, false)?;
+    let mut bytes = vec![0; usize::try_from(file.len()?).map_err(io::Error::other)?];
+    file.read_exact_at(&mut bytes, 0)?;
+    Ok(bytes)
 }
 
 fn missing(dir: &Path, what: &str) -> KvError {

@@ -590,6 +590,32 @@ async fn a_store_that_lacks_something_is_whole_or_refused_and_loses_nothing() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn no_flipped_bit_in_the_list_of_tables_is_believed() {
+    let dir = soak::scratch();
+    let options = LsmOptions { memtable_bytes: 64 << 10, ..LsmOptions::default() };
+    let open = || Lsm::open(dir.path(), Runtime::real(), options.clone());
+    let store = open().expect("opens");
+    store.open_session(SESSION, "", UnixMillis(0)).await.expect("a session");
+    for number in 1..=200u64 {
+        must(&store, number, put(&format!("/{number:04}"), &[number as u8; 1000])).await;
+    }
+    drop(store);
+    let space = dir.path().join("fjall/keyspaces/1");
+    let current = std::fs::read(space.join("current")).expect("reads");
+    let list =
+        space.join(format!("v{}", u64::from_le_bytes(*current.first_chunk().expect("long"))));
+    let whole = std::fs::read(&list).expect("reads");
+    for at in (0..whole.len()).step_by(7) {
+        let mut flipped = whole.clone();
+        flipped[at] ^= 0x10;
+        std::fs::write(&list, flipped).expect("writes");
+        assert!(matches!(open(), Err(KvError::Corrupt(_))), "byte {at}");
+    }
+    std::fs::write(&list, whole).expect("writes");
+    has_all(&open().expect("opens"), "mended").await;
+}
+
 const CHILD_DIR: &str = "KV_TEST_CHILD_DIR";
 
 /// Not a test of its own: what [`kill_nine`] runs in a process that it then kills.
