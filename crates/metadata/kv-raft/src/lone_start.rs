@@ -42,6 +42,8 @@ struct StartingLogs {
     ends: BTreeMap<ReplicaId, u64>,
     /// Replicas of other processes that may have got later entries from here.
     contacted: BTreeSet<ReplicaId>,
+    /// Set once the replicas may elect one of them. From then on each may hold entries of a second history.
+    may_have_forked: bool,
 }
 
 impl StartingLogs {
@@ -53,7 +55,16 @@ impl StartingLogs {
 impl LoneStart {
     fn begin(&self, membership: Membership, ends: BTreeMap<ReplicaId, u64>) {
         if is_majority(&membership, |id| ends.contains_key(id)) {
-            *self.logs.lock() = Some(StartingLogs { membership, ends, contacted: BTreeSet::new() });
+            let contacted = BTreeSet::new();
+            *self.logs.lock() =
+                Some(StartingLogs { membership, ends, contacted, may_have_forked: false });
+        }
+    }
+
+    /// The first questions are over. What they have refuted takes part in no election.
+    fn permit_election(&self) {
+        if let Some(logs) = &mut *self.logs.lock() {
+            logs.may_have_forked = !self.is_refuted();
         }
     }
 
@@ -98,8 +109,8 @@ impl LoneStart {
         self.is_refuted.store(true, Ordering::Relaxed);
         // The replicas that had the entries are lost. The others may only have lagged, unless they are a majority too.
         let is_named = |id: &ReplicaId| proofs.iter().any(|claim| claim.id == *id);
-        let are_all_old =
-            is_majority(&logs.membership, |id| logs.ends.contains_key(id) && !is_named(id));
+        let are_all_old = logs.may_have_forked
+            || is_majority(&logs.membership, |id| logs.ends.contains_key(id) && !is_named(id));
         let old = logs.ends.iter().filter(|(id, _)| are_all_old || is_named(id));
         let why = |end| {
             format!(
@@ -144,6 +155,7 @@ impl Shared {
             }
         };
         futures::future::join_all(others.into_iter().map(ask)).await;
+        lone_start.permit_election();
     }
 
     /// The reason why a replica that has just opened is an old copy, if it would lead alone and open ones are ahead.
@@ -208,6 +220,18 @@ mod tests {
         assert_eq!(refuted(&started(3, 3), claim(1, 101)).len(), 3);
         start.contact(3.into());
         assert_eq!(refuted(&start, claim(3, 101)), []);
+    }
+
+    #[test]
+    fn a_proof_after_the_election_condemns_the_replicas_that_it_does_not_name() {
+        let early = started(2, 3);
+        assert_eq!(refuted(&early, claim(1, 101)), [1.into()]);
+        early.permit_election();
+        assert_eq!(refuted(&early, claim(1, 101)), [1.into()]);
+        let late = started(2, 3);
+        late.permit_election();
+        assert_eq!(refuted(&late, claim(1, 100)), []);
+        assert_eq!(refuted(&late, claim(1, 101)), [1.into(), 2.into()]);
     }
 
     #[test]
