@@ -50,7 +50,13 @@ struct Known {
     /// Since when, for the newest of them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     spare_since_ms: Option<UnixMillis>,
+    /// An empty text, sealed under each key, in hexadecimal digits. A key whose secret is damaged keeps its id, and would
+    /// otherwise replace its good copies. Keys that release 0.4 has made have none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    checks: Vec<String>,
 }
+
+const CHECK_PLACE: &[u8] = b"/keyring";
 
 /// A key for each purpose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,21 +71,59 @@ impl Pair {
         Self { cluster: id(Purpose::Cluster), control: id(Purpose::Control) }
     }
 
-    fn is_in(self, keyring: &Keyring) -> bool {
-        [self.cluster, self.control].into_iter().all(|id| keyring.find(id).is_some())
+    fn ids(self) -> [KeyId; 2] {
+        [self.cluster, self.control]
     }
 }
 
 impl Known {
+    /// The record of a cluster's first keyring.
+    fn first(keyring: &Keyring, entropy: &dyn Entropy) -> Self {
+        Self {
+            v: FORMAT_VERSION,
+            in_use: Pair::newest(keyring),
+            next: None,
+            former: vec![],
+            spare: vec![],
+            spare_since_ms: None,
+            checks: checks_of_newest(keyring, entropy),
+        }
+    }
+
+    /// Names the newest keys of `keyring` as the next ones. No keys may be former.
+    fn with_next(mut self, keyring: &Keyring, entropy: &dyn Entropy) -> Self {
+        let kept = self.in_use.ids().into_iter().filter_map(|id| self.check_of(id));
+        let kept = kept.map(|check| hex::encode(&check));
+        self.checks = kept.chain(checks_of_newest(keyring, entropy)).collect();
+        self.next = Some(Pair::newest(keyring));
+        self
+    }
+
     /// Whether a keyring opens everything that there is.
     fn is_in(&self, keyring: &Keyring) -> bool {
-        self.in_use.is_in(keyring) && self.former.iter().all(|id| keyring.find(*id).is_some())
+        self.in_use.ids().iter().chain(&self.former).all(|id| self.is_key_in(*id, keyring))
     }
 
     /// Whether it will do so, too, when other keys are in use.
     fn is_whole_in(&self, keyring: &Keyring) -> bool {
-        self.is_in(keyring) && self.next.is_none_or(|next| next.is_in(keyring))
+        let mut next = self.next.into_iter().flat_map(Pair::ids);
+        self.is_in(keyring) && next.all(|id| self.is_key_in(id, keyring))
     }
+
+    fn is_key_in(&self, id: KeyId, keyring: &Keyring) -> bool {
+        let Some(key) = keyring.find(id) else { return false };
+        self.check_of(id).is_none_or(|check| key.open(CHECK_PLACE, &check).is_ok())
+    }
+
+    fn check_of(&self, id: KeyId) -> Option<Vec<u8>> {
+        let mut checks = self.checks.iter().filter_map(|check| hex::decode(check));
+        checks.find(|check| sealing_key(check).is_ok_and(|key| key == id))
+    }
+}
+
+fn checks_of_newest(keyring: &Keyring, entropy: &dyn Entropy) -> Vec<String> {
+    let check = |purpose| hex::encode(&keyring.newest(purpose).seal(entropy, CHECK_PLACE, b""));
+    vec![check(Purpose::Cluster), check(Purpose::Control)]
 }
 
 /// The spare keys, as this process last read them. They stay in the file for months, and a stolen one must not forge sessions for so long.
@@ -251,16 +295,7 @@ impl Keychain {
         let known = match self.known().await? {
             Some((known, _)) => known,
             None => {
-                let in_use = Pair::newest(&keyring);
-                let (former, spare) = (vec![], vec![]);
-                let ours = Known {
-                    v: FORMAT_VERSION,
-                    in_use,
-                    next: None,
-                    former,
-                    spare,
-                    spare_since_ms: None,
-                };
+                let ours = Known::first(&keyring, &*self.inner.runtime.entropy);
                 self.replace(None, &ours).await?;
                 self.known().await?.ok_or_else(|| damaged("the record of the keyring"))?.0
             }
@@ -324,8 +359,8 @@ impl Keychain {
             if !known.former.is_empty() {
                 return Err(RotationError::UnderWay);
             }
-            let next = Some(Pair::newest(&keyring));
-            Ok(self.replace(Some(revision), &Known { next, ..known }).await?.then_some(()))
+            let announced = known.with_next(&keyring, &*self.inner.runtime.entropy);
+            Ok(self.replace(Some(revision), &announced).await?.then_some(()))
         })
         .await?;
         self.inner.keyring.send_replace(Some(Arc::new(keyring)));
@@ -422,8 +457,16 @@ mod tests {
         let pair = |byte| Pair { cluster: id(byte), control: id(byte + 1) };
         let uuid = |byte: u8| id(byte).to_string();
         let (former, spare) = (vec![], vec![]);
-        let known =
-            Known { v: 1, in_use: pair(1), next: None, former, spare, spare_since_ms: None };
+        let checks = vec![];
+        let known = Known {
+            v: 1,
+            in_use: pair(1),
+            next: None,
+            former,
+            spare,
+            spare_since_ms: None,
+            checks,
+        };
         let old = format!(r#"{{"v":1,"cluster":"{}","control":"{}""#, uuid(1), uuid(2));
         assert_eq!(serde_json::to_string(&known).expect("JSON"), format!("{old}}}"));
         let (former, spare, since) = (vec![id(5)], vec![id(6)], Some(UnixMillis(7)));
@@ -444,13 +487,37 @@ mod tests {
         let entropy = SimEntropy::new(1);
         let old = Keyring::random(&entropy);
         let new = old.renewed(&entropy);
-        let (in_use, next) = (Pair::newest(&old), Some(Pair::newest(&new)));
-        let (former, spare) = (vec![], vec![]);
-        let known = Known { v: 1, in_use, next, former, spare, spare_since_ms: None };
+        let in_use = Pair::newest(&old);
+        let known = Known::first(&old, &entropy).with_next(&new, &entropy);
         assert!(known.is_in(&old) && !known.is_whole_in(&old) && known.is_whole_in(&new));
         let former = vec![in_use.cluster];
         let switched = Known { in_use: Pair::newest(&new), next: None, former, ..known };
         assert!(!switched.is_in(&old) && switched.is_in(&new));
         assert!(!switched.is_in(&new.without(&[in_use.cluster])));
+    }
+
+    #[test]
+    fn no_flipped_bit_gives_another_keyring_that_counts_as_whole() {
+        let entropy = SimEntropy::new(1);
+        let old = Keyring::random(&entropy);
+        let new = old.renewed(&entropy);
+        let known = Known::first(&old, &entropy).with_next(&new, &entropy);
+        let ids = [Pair::newest(&old).ids(), Pair::newest(&new).ids()].concat();
+        let opens = |keyring: &Keyring, id: &KeyId| {
+            let sealed = new.find(*id).expect("there").seal(&entropy, b"place", b"secret");
+            keyring.open(b"place", &sealed).is_ok()
+        };
+        let text = new.to_text();
+        let mut refused = 0;
+        for at in 0..text.len() {
+            let mut bytes = text.as_bytes().to_vec();
+            bytes[at] ^= 1;
+            let flipped = String::from_utf8(bytes).expect("ASCII");
+            let Ok(flipped) = Keyring::parse(&flipped) else { continue };
+            let is_whole = known.is_whole_in(&flipped);
+            assert_eq!(is_whole, ids.iter().all(|id| opens(&flipped, id)), "byte {at}");
+            refused += usize::from(!is_whole);
+        }
+        assert!(refused > 100, "{refused}");
     }
 }

@@ -70,8 +70,8 @@ pub enum MetadataError {
     NoKeyring,
     /// No keyring has the keys of a backup.
     #[error(
-        "the keyring in {files} does not open this backup: it is of another cluster, or was saved too long before or \
-         after it. Nothing was changed. The backup needs the keys {keys}"
+        "the keyring in {files} does not open this backup: it is of another cluster, was saved too long before or \
+         after it, or has a damaged or mistyped secret. Nothing was changed. The backup needs the keys {keys}"
     )]
     WrongKeyring {
         /// The files that were tried.

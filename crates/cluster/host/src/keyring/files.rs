@@ -175,8 +175,8 @@ impl KeyringFiles {
         }
         let stale = |_| {
             format!(
-                "{} lacks the keys in use: it is stale since a rotation, or belongs to another cluster. Replace it with the \
-             copy that was saved last, or after a restore with that of the backup's time",
+                "{} lacks the keys in use: it is stale since a rotation, or belongs to another cluster, or is damaged. \
+             Replace it with the copy that was saved last, or after a restore with that of the backup's time",
                 self.path.display()
             )
         };
