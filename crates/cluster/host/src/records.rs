@@ -316,7 +316,22 @@ pub async fn commit_alone(
     runtime: Runtime,
     batch: Batch,
 ) -> Result<Revision, RecordError> {
-    let mut control = Control::new(kv, runtime, SessionOwner::FirstStart);
+    commit_as(kv, runtime, None, batch).await
+}
+
+/// As [`commit_alone`], but a running server gives its `writer`. A session of its own could stay open after an outage,
+/// and an open session that reports no reads stops all collection.
+///
+/// # Errors
+/// When it did not commit, or its outcome is unknown.
+#[runtime::boxed]
+pub async fn commit_as(
+    kv: Arc<dyn Kv>,
+    runtime: Runtime,
+    writer: Option<BatchIds>,
+    batch: Batch,
+) -> Result<Revision, RecordError> {
+    let mut control = Control { writer, ..Control::new(kv, runtime, SessionOwner::FirstStart) };
     let committed = control.commit(batch).await;
     let ended = control.end().await;
     let revision = committed?.ok_or(RecordError::Contended)?;
@@ -324,8 +339,7 @@ pub async fn commit_alone(
     Ok(revision)
 }
 
-/// Changes the layout of a running cluster, as [`Control::publish`] does, under the server's session. One of its own
-/// could stay open after an outage, and an open session that reports no reads stops all collection.
+/// Changes the layout of a running cluster, as [`Control::publish`] does, under the server's session: see [`commit_as`].
 ///
 /// # Errors
 /// When `change` refuses, or it cannot be written.

@@ -155,7 +155,9 @@ impl Backup {
         match (hold, &written) {
             (None, _) => {}
             // On failure the hold expires by itself.
-            (Some(hold), Err(_)) => drop(holds::remove(&kv, &holds::hex(hold), runtime).await),
+            (Some(hold), Err(_)) => {
+                drop(holds::remove(&kv, &holds::hex(hold), None, runtime).await)
+            }
             (Some(hold), Ok(_)) => {
                 let until = hold_clock.after(Duration::from_secs(self.retain_s)).await;
                 holds::end_at(&kv, hold, until, runtime).await.or_outcome(HOLD_ENDS_LATE)?;

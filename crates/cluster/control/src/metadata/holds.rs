@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use host::records::commit_alone;
+use host::records::{commit_alone, commit_as};
+use kv::lease::BatchIds;
 use kv::{Batch, Cursor, Entry, Key, Kv, Write};
 use object_records::Record as _;
 use object_records::hold::{self, Hold};
@@ -97,7 +98,7 @@ pub async fn remove_hold(
         Some(removed) => Ok(removed),
         None => {
             with_stopped(place, async |store| {
-                remove(&store.kv(), &request.id, &place.runtime).await
+                remove(&store.kv(), &request.id, None, &place.runtime).await
             })
             .await
         }
@@ -120,7 +121,7 @@ impl Operation for RemoveHold {
     type Error = MetadataError;
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
-        remove(&control.kv, &self.id, &control.runtime).await
+        remove(&control.kv, &self.id, Some(control.writer.clone()), &control.runtime).await
     }
 }
 
@@ -163,6 +164,7 @@ pub(super) async fn end_at(
 pub(super) async fn remove(
     kv: &Arc<dyn Kv>,
     id: &str,
+    writer: Option<BatchIds>,
     runtime: &Runtime,
 ) -> Result<RemovedHold, MetadataError> {
     let key = key_of(id)?;
@@ -171,7 +173,7 @@ pub(super) async fn remove(
     }
     let mut batch = Batch::default();
     batch.write(Write::Delete(key));
-    commit_alone(kv.clone(), runtime.clone(), batch)
+    commit_as(kv.clone(), runtime.clone(), writer, batch)
         .await
         .or_outcome("the hold may still stand")?;
     Ok(RemovedHold { removed: id.to_owned() })
@@ -231,8 +233,11 @@ mod tests {
         });
         assert_eq!((unreadable.collect::<Vec<_>>(), holds.len()), (vec![newer, foreign], 3));
         for id in [newer, foreign, &valid] {
-            remove(&kv, id, &runtime).await.expect("removed");
-            assert!(matches!(remove(&kv, id, &runtime).await, Err(MetadataError::UnknownHold(_))));
+            remove(&kv, id, None, &runtime).await.expect("removed");
+            assert!(matches!(
+                remove(&kv, id, None, &runtime).await,
+                Err(MetadataError::UnknownHold(_))
+            ));
         }
         assert!(list(&*kv, UnixMillis(0)).await.expect("lists").holds.is_empty());
         for wrong in ["", "../cluster", "a/b"] {

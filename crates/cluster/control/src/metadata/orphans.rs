@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use host::cluster::{RECOVERY_HOLD, is_recovering, on_thread};
-use host::records::commit_alone;
+use host::records::commit_as;
+use kv::lease::BatchIds;
 use kv::{Batch, Kv};
 use object_records::Record as _;
 use object_records::hold::{self, Adoption, Orphans, Switch};
@@ -113,6 +114,14 @@ pub(crate) enum SetBack {
     OtherMeans,
 }
 
+/// Why orphans are kept.
+pub(crate) enum Occasion {
+    /// The store is stopped, and has come to an older state.
+    SetBack(SetBack),
+    /// A running server, which writes under these ids, searches its drives again.
+    Running(BatchIds),
+}
+
 /// Stops the collection of orphans. A stopped store counts as set back; a running one only searches its drives again.
 ///
 /// # Errors
@@ -125,7 +134,13 @@ pub async fn keep_orphans(
         Some(kept) => Ok(kept),
         None => {
             with_stopped(place, async |store| {
-                keep(&store.kv(), request.reason, Some(SetBack::OtherMeans), &place.runtime).await
+                keep(
+                    &store.kv(),
+                    request.reason,
+                    Occasion::SetBack(SetBack::OtherMeans),
+                    &place.runtime,
+                )
+                .await
             })
             .await
         }
@@ -161,7 +176,8 @@ impl Operation for KeepOrphans {
     type Error = MetadataError;
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
-        keep(&control.kv, self.reason, None, &control.runtime).await
+        keep(&control.kv, self.reason, Occasion::Running(control.writer.clone()), &control.runtime)
+            .await
     }
 }
 
@@ -205,9 +221,13 @@ impl Operation for ReleaseOrphans {
 pub(crate) async fn keep(
     kv: &Arc<dyn Kv>,
     reason: String,
-    set_back: Option<SetBack>,
+    occasion: Occasion,
     runtime: &Runtime,
 ) -> Result<OrphansKept, MetadataError> {
+    let (set_back, writer) = match occasion {
+        Occasion::SetBack(set_back) => (Some(set_back), None),
+        Occasion::Running(writer) => (None, Some(writer)),
+    };
     let is_restore = matches!(set_back, Some(SetBack::Backup(_) | SetBack::Replica));
     let found = kv.get(&hold::switch_key()).await?;
     let former = found.as_ref().and_then(|found| Switch::decode(&found.value).ok()?.adoption);
@@ -232,7 +252,7 @@ pub(crate) async fn keep(
     if let Some(set_back) = set_back {
         announce(&**kv, &mut batch, set_back, runtime.clock.now()).await?;
     }
-    let revision = commit_alone(kv.clone(), runtime.clone(), batch).await?;
+    let revision = commit_as(kv.clone(), runtime.clone(), writer, batch).await?;
     Ok(OrphansKept { orphan_collection: OrphanCollection::Off, revision })
 }
 

@@ -194,7 +194,8 @@ impl<'a> RestorePlan<'a> {
         let restored = async {
             restore(&**disk, self.file, &*store.kv(), on_top, &mut progress).await?;
             let set_back = SetBack::Backup(header.made_at);
-            orphans::keep(&store.kv(), reason, Some(set_back), runtime).await?;
+            orphans::keep(&store.kv(), reason, orphans::Occasion::SetBack(set_back), runtime)
+                .await?;
             Ok::<_, MetadataError>(removed_machines(&*store.kv()).await?)
         }
         .await;
@@ -278,7 +279,9 @@ impl<'a> ForcePlan<'a> {
             let alone = remake.open_alone(dir, history, runtime).await?;
             let kv: Arc<dyn Kv> = alone.clone();
             let reason = format!("a new beginning from the replica in {} alone", dir.display());
-            let kept = orphans::keep(&kv, reason, Some(SetBack::Replica), runtime).await;
+            let kept =
+                orphans::keep(&kv, reason, orphans::Occasion::SetBack(SetBack::Replica), runtime)
+                    .await;
             let removed = removed_machines(&*kv).await;
             let closed = alone.close(CLOSE_DEADLINE).await;
             let revision = kept?.revision;

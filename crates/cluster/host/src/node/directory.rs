@@ -107,6 +107,11 @@ impl Directory {
         known.change(|known| known.formerly_shut_out = nodes);
     }
 
+    /// The nodes that the records have as banned or removed.
+    pub(super) fn shut_out(&self) -> BTreeSet<NodeId> {
+        self.known().shut_out.clone().unwrap_or_default()
+    }
+
     pub(super) fn has_shut_out(&self) -> bool {
         let known = self.known();
         !known.shut_out.as_ref().unwrap_or(&known.formerly_shut_out).is_empty()

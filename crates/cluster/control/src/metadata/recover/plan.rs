@@ -191,7 +191,8 @@ pub(super) async fn fill(
     let on_top = vec![(hold::switch_key(), switch.encode())];
     let mut report = record_progress("restore", runtime, progress);
     restore(disk, backup.path, &**kv, on_top, &mut report).await?;
-    orphans::keep(kv, reason, Some(SetBack::Backup(header.made_at)), runtime).await?;
+    orphans::keep(kv, reason, orphans::Occasion::SetBack(SetBack::Backup(header.made_at)), runtime)
+        .await?;
     Ok(forget_machines(kv, runtime).await?)
 }
 
