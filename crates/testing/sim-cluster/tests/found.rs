@@ -136,3 +136,8 @@ fn a_machine_whose_voters_are_unheard_is_not_removed() {
 fn a_machine_whose_drives_were_all_replaced_can_restore_again() {
     replay(58073);
 }
+
+#[test]
+fn a_session_that_opens_after_its_process_has_ended_does_not_stop_collection() {
+    replay(61120);
+}

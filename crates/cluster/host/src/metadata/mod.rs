@@ -2,6 +2,7 @@
 //! somebody else's. Finds out which, opens it, and keeps replicas on the drives that are there. Not here: what is in
 //! the records.
 
+mod abandoned_sessions;
 mod choice;
 pub mod cluster_move;
 mod convert;
@@ -30,6 +31,7 @@ use types::SessionId;
 use crate::memory::MetadataMemory;
 
 pub use crate::places::SINGLE;
+pub use abandoned_sessions::AbandonedSessions;
 pub use choice::wanted;
 pub(crate) use choice::{REPLICAS_MAX, Unclear, odd_at_most, other_engine};
 pub use convert::copy_at_rest;
@@ -131,9 +133,9 @@ impl Store {
     }
 }
 
-/// Ends the writer sessions of former processes of `owner` in a store that others use, too, and those of first starts. The
-/// caller holds the locks of the owner's drives, so that no other process of it runs, and keeps the session of its `own`
-/// start.
+/// Ends the writer sessions of former processes of `owner` in a store that others use, too, and those of first starts and
+/// copies. The caller holds the locks of the owner's drives, so that no other process of it runs, and keeps the session of
+/// its `own` start.
 ///
 /// # Errors
 /// When the store does not answer.
@@ -144,8 +146,7 @@ pub async fn end_sessions_of(
     own: Option<SessionId>,
 ) -> Result<(), KvError> {
     let is_former = |session: &SessionInfo| {
-        let is_ours = [owner, SessionOwner::FirstStart].contains(&SessionOwner::of(session));
-        session.ended.is_none() && is_ours && Some(session.id) != own
+        session.ended.is_none() && owner.may_end(session) && Some(session.id) != own
     };
     for session in store.sessions().await?.iter().filter(|session| is_former(session)) {
         store.end_session(session.id).await?;

@@ -12,6 +12,8 @@ const BETWEEN: &str = ": ";
 /// For people: the session under which a start or an operator changes control records. A process that is no node yet has
 /// this alone as its label.
 const CONTROL: &str = "control";
+/// The label that [`kv::transfer::Copy`] gives its session.
+const COPY: &str = "copy of the metadata";
 
 /// The process that opened a writer session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +22,9 @@ pub enum SessionOwner {
     Node(NodeId),
     /// The first start of a machine, which has no id before the cluster is made.
     FirstStart,
-    /// Another program, or a copy of the records.
+    /// A copy of the records, for the moment in which it takes over the last changes.
+    Copy,
+    /// Another program.
     Other,
 }
 
@@ -36,15 +40,22 @@ impl SessionOwner {
         match node.and_then(|(id, _)| id.parse().ok()) {
             Some(id) => Self::Node(id),
             None if label == CONTROL => Self::FirstStart,
+            None if label == COPY => Self::Copy,
             None => Self::Other,
         }
+    }
+
+    /// Whether it falls to this owner to end `session` if that was left open. Short sessions that name no node fall to
+    /// every owner.
+    pub(crate) fn may_end(self, session: &SessionInfo) -> bool {
+        [self, Self::FirstStart, Self::Copy].contains(&Self::of(session))
     }
 
     /// The label of a session of this owner; `purpose` is for people.
     pub fn label(self, purpose: &str) -> String {
         match self {
             Self::Node(id) => format!("{NODE}{id}{BETWEEN}{purpose}"),
-            Self::FirstStart | Self::Other => purpose.to_owned(),
+            Self::FirstStart | Self::Copy | Self::Other => purpose.to_owned(),
         }
     }
 
@@ -56,9 +67,13 @@ impl SessionOwner {
 
 #[cfg(test)]
 mod tests {
+    use kv::Kv as _;
+    use kv::memory::Memory;
+    use runtime::Runtime;
     use types::{Revision, SessionId, UnixMillis};
 
     use super::*;
+    use crate::metadata::copy_at_rest;
 
     fn owner_of(label: &str) -> SessionOwner {
         SessionOwner::of(&SessionInfo {
@@ -93,9 +108,18 @@ mod tests {
             "node a1: x",
             "node 00000000000000a10: x",
             "my node 00000000000000a1: x",
-            "copy of the metadata",
         ] {
             assert_eq!(owner_of(other), SessionOwner::Other, "{other}");
         }
+    }
+
+    #[tokio::test]
+    async fn the_session_of_a_copy_is_recognized() {
+        let source = Memory::new();
+        let runtime = Runtime::real();
+        let copied = copy_at_rest(source.clone(), Memory::new(), &runtime, &mut |_| Ok(())).await;
+        copied.expect("a copy");
+        let sessions = source.sessions().await.expect("a list");
+        assert_eq!(Vec::from_iter(sessions.iter().map(SessionOwner::of)), [SessionOwner::Copy]);
     }
 }
