@@ -85,6 +85,8 @@ struct Asked {
     own: HashSet<DriveId>,
     /// Those that may be made anew in their empty places.
     refill: HashMap<DriveId, RefillOrder>,
+    /// A lock for each directory that was to become a drive.
+    making: HashMap<PathBuf, Arc<tokio::sync::Mutex<()>>>,
     /// Those that were made, and that the layout does not have yet.
     expected: Vec<Watched>,
     /// Those that the watch does not know yet.
@@ -126,7 +128,13 @@ impl DriveOrders {
         let maker = self.maker.clone();
         let place = path.to_owned();
         let removed = layout.removed.clone();
-        let made = on_thread("drive-make", move || make(&maker, &place, node, &layout));
+        // A repeated command may meet the first on a hanging disk, and both would give the drive an id.
+        let lock = self.asked().making.entry(place.clone()).or_default().clone();
+        let alone = lock.lock_owned().await;
+        let made = on_thread("drive-make", move || {
+            let _alone = alone;
+            make(&maker, &place, node, &layout)
+        });
         let drive = made.await.map_err(|_| NewDriveError::NoThread)??;
         // A place that had a replica gets no new one without this.
         if let Some(keeper) = &self.keeper

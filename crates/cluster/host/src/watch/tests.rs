@@ -367,3 +367,15 @@ async fn a_drive_comes_into_service_when_its_record_lands_without_the_command() 
     place.until("open", |place| place.cluster.carrier.store_of(id).is_some()).await;
     place.close().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_commands_at_once_make_one_drive() {
+    let place = Place::new(false).await;
+    let orders = place.watch.orders();
+    let path = place.path("added");
+    let layout = &place.cluster.layout;
+    let make = || orders.make(&path, layout.drives[0].node, layout.clone());
+    let (first, second) = tokio::join!(make(), make());
+    assert_eq!(first.expect("made").id, second.expect("found").id);
+    place.close().await;
+}
