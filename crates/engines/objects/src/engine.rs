@@ -31,6 +31,7 @@ use crate::metadata::commit::Gates;
 use crate::metadata::formats::SeenFormat;
 use crate::metadata::layout_guard::LayoutView;
 use crate::metadata::new_keys::NewKeyRuns;
+use crate::metadata::pending::DoubtQueue;
 use crate::metadata::read_horizon::{self, OpenReads};
 use crate::metadata::retention_clock::{ClockRecorder, RetentionClock};
 use crate::metadata::spans;
@@ -153,6 +154,7 @@ pub(crate) struct Inner {
     pub(crate) runtime: Runtime,
     pub(crate) reads: Arc<OpenReads>,
     pub(crate) damage: DamageQueue,
+    pub(crate) doubts: DoubtQueue,
     pub(crate) journal: parking_lot::Mutex<ShardJournal>,
     pub(crate) gates: Gates,
     pub(crate) layout_view: parking_lot::RwLock<Arc<LayoutView>>,
@@ -218,6 +220,7 @@ impl Engine {
             runtime,
             reads,
             damage: DamageQueue::default(),
+            doubts: DoubtQueue::default(),
             journal: ShardJournal::new(revision).into(),
             gates: Gates::default(),
             layout_view: layout_view.into(),

@@ -37,6 +37,8 @@ pub(crate) const RARE_PATHS: &[RarePath] = &[
     path("a sweep finds missing shards", "copies are missing; repairs are filed"),
     path("a write fails, because its drives were removed", "its drives were removed meanwhile"),
     path("a write is degraded", "a write was degraded"),
+    path("a write of unknown outcome is settled as garbage", "a write of unknown outcome has no record"),
+    path("an abandoned writer session is ended", "an abandoned writer session was ended"),
     path("rebalancing moves shards", "copies were brought to where the layout wants them"),
     path("the database's journal has a torn end", "what was never synced is cut off"),
     path("the Raft log has a torn end", "the end of the raft log was torn"),

@@ -115,7 +115,7 @@ impl Engine {
                 cipher.as_ref(),
             );
             let blob = blob.await?;
-            let pending = Pending::new(blob, blobs.clone(), home, began);
+            let pending = Pending::new(blob, self.clone(), home, began);
             expect_end(&mut body).await?;
             TakenBytes::Blob(pending)
         };

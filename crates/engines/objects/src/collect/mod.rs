@@ -17,13 +17,14 @@
 //! filed something under, or that had some left the last time; and now and then one goes to all, for other processes file
 //! garbage, too. In a cluster each machine collects the garbage of its share (`upkeep/shares`).
 //!
-//! Beside that, copies that this process knows to be void are deleted here. Not here: shards that no record names
-//! (`orphans`), and giving space back inside segments (`compact`).
+//! Beside that, copies that this process knows to be void are deleted here, and its commits of unknown outcome are
+//! settled (`doubts`). Not here: shards that no record names (`orphans`), and giving space back inside segments (`compact`).
 
 mod batch;
 mod blobs;
 mod compact;
 mod copies;
+mod doubts;
 mod held;
 mod holds;
 mod orphans;
@@ -51,6 +52,7 @@ use crate::metadata::scan::Scope;
 use crate::metadata::share::Share;
 use batch::Item;
 use copies::{Silent, VoidLeft};
+use doubts::DoubtRound;
 use pages::Filed;
 
 /// Garbage records looked at in one step.
@@ -97,6 +99,7 @@ pub(crate) struct Collector {
     /// [`Shared::filed`] as of the begin of the last tour.
     seen: u64,
     void: VoidLeft,
+    doubts: DoubtRound,
     done: u64,
 }
 
@@ -128,6 +131,7 @@ impl Collector {
             tokens: BTreeSet::new(),
             seen: 0,
             void: VoidLeft::default(),
+            doubts: DoubtRound::default(),
             done: 0,
         }
     }
@@ -242,6 +246,7 @@ impl Worker for Collector {
 
     async fn step(&mut self) -> Result<Progress, String> {
         self.engine.collect_void(&mut self.void).await;
+        self.engine.settle_doubts(&mut self.doubts).await;
         let share = self.engine.share();
         if std::mem::replace(&mut self.share, share) != share {
             (self.tour, self.next_wide) = (None, Duration::ZERO);

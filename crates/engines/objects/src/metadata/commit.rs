@@ -154,7 +154,7 @@ impl<'a> Committer<'a> {
     }
 
     /// Commits `batch`, which records `pending` as `blob`. After a conflict or a refusal `pending` still owns the blob, and
-    /// discards it when dropped. After a commit or an unknown outcome the blob stays.
+    /// discards it when dropped. After a commit the blob stays, and after an unknown outcome the collector decides.
     ///
     /// # Errors
     /// As [`Self::commit`].
@@ -178,8 +178,7 @@ impl<'a> Committer<'a> {
             pending.hold();
             self.after_conflict().await;
         } else {
-            self.engine.recheck_slow_write(pending.home, blob, pending.began).await;
-            self.engine.note_written(blob);
+            pending.confirm(blob).await;
         }
         Ok(verdict)
     }

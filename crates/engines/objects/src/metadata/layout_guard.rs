@@ -121,6 +121,8 @@ impl Engine {
         let attempt = || async {
             let mut batch = Batch::default();
             LayoutView::read(&*self.inner.kv).await?.rewrite_fence(&mut batch, self.now());
+            // It does not make the store grow, and collection waits for it.
+            batch.frees_room();
             Ok::<_, Failure>(self.commit_once(batch).await?.is_committed().then_some(()))
         };
         kv::transact(&self.inner.runtime, attempt).await

@@ -237,8 +237,10 @@ impl Engine {
         loop {
             let key = blob::key(doubt.home, doubt.blob);
             let Some(found) = self.inner.kv.get(&key).await? else { return Ok(false) };
-            let copies = Blob::decode(&found.value)?.location.shard_copies();
+            let location = Blob::decode(&found.value)?.location;
+            let copies = location.shard_copies();
             if doubt.made.copies().iter().any(|copy| copies.contains(copy)) {
+                self.recheck_copies(doubt.home, location).await;
                 return Ok(true);
             }
             if found.revision != doubt.guarded {

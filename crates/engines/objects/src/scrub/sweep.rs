@@ -328,19 +328,24 @@ impl Engine {
     /// Files a repair task for lost copies of a blob that was just committed, if its write was slow: since it `began`, a
     /// drive may have been replaced, and a sweep may have ended the refill without seeing this record.
     pub(crate) async fn recheck_slow_write(&self, home: Home, blob: &StoredBlob, began: Duration) {
-        if self.inner.runtime.clock.monotonic() < began + refills::SETTLED_AFTER {
-            return;
+        if self.inner.runtime.clock.monotonic() >= began + refills::SETTLED_AFTER {
+            // Boxed, so that this rare path does not enlarge the future of every write.
+            self.recheck_copies(home, BlobLocation::of(blob)).boxed().await;
         }
-        // Boxed, so that this rare path does not enlarge the future of every write.
-        let blobs = vec![(home.token(), BlobLocation::of(blob))];
+    }
+
+    /// As [`Self::recheck_slow_write`], for a commit that may have taken any time.
+    pub(crate) async fn recheck_copies(&self, home: Home, location: BlobLocation) {
+        let blob = location.id;
+        let blobs = vec![(home.token(), location)];
         let looked = self.losses(blobs, CopyEvidence::Headers, RECHECK_PATIENCE).boxed().await;
         let copies: Vec<Missed> = looked.losses.into_iter().flat_map(|loss| loss.copies).collect();
         if copies.is_empty() {
             return;
         }
-        let findings = [Finding { home, blob: blob.id, reason: Reason::Scrub, copies }];
+        let findings = [Finding { home, blob, reason: Reason::Scrub, copies }];
         if let Err(failure) = self.file_repair(&findings).boxed().await {
-            tracing::warn!(blob = %blob.id, %failure, "cannot file the repair of a slow write");
+            tracing::warn!(%blob, %failure, "cannot file the repair of a slow write");
         }
     }
 

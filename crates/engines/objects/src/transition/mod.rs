@@ -159,7 +159,7 @@ impl BodyMove<'_> {
         let inner = &self.engine.inner;
         let began = inner.runtime.clock.monotonic();
         let new = self.engine.write_again(from, blob, to, self.spec_for(blob)).await?;
-        Ok(TakenBytes::Blob(Pending::new(new, inner.blobs.clone(), to, began)))
+        Ok(TakenBytes::Blob(Pending::new(new, self.engine.clone(), to, began)))
     }
 
     /// A batch that commits only while the version and its bucket are as they were read.

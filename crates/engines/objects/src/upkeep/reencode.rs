@@ -99,7 +99,7 @@ impl Engine {
             }
             Err(failure) => return Err(failure),
         };
-        let mut pending = Pending::new(new.clone(), self.inner.blobs.clone(), home, began);
+        let mut pending = Pending::new(new.clone(), self.clone(), home, began);
         let topology = self.topology();
         let leaves = location.copies.iter().any(|copy| {
             let drive = topology.layout.drive(copy.drive);
@@ -283,8 +283,7 @@ impl Engine {
             match self.commit_once(ledger.finish()).await {
                 Ok(Verdict::Committed(_)) => {
                     if let Some(pending) = moving.pending.take() {
-                        self.note_written(&moving.new);
-                        self.recheck_slow_write(moving.home, &moving.new, pending.began).await;
+                        pending.confirm(&moving.new).await;
                     }
                     return Ok(ControlFlow::Continue(()));
                 }
@@ -293,8 +292,8 @@ impl Engine {
                         pending.hold();
                     }
                 }
-                // If it did happen the owner has its new blob; if not, the new blob is without an owner until the
-                // session ends. Neither is harmed by trying again later.
+                // If it did happen the owner has its new blob; if not, the collector removes that.
+                // Neither is harmed by trying again later.
                 Err(Failure::Unknown) => return Ok(ControlFlow::Break(())),
                 Err(failure) => {
                     if let Some(pending) = &mut moving.pending {

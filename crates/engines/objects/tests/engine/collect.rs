@@ -27,12 +27,12 @@ pub async fn collect(engine: &Engine) {
     while let Progress::More = worker.step().await.expect("a step") {}
 }
 
-fn worker(engine: &Engine, name: &str) -> Box<dyn Worker> {
+pub fn worker(engine: &Engine, name: &str) -> Box<dyn Worker> {
     engine.workers().into_iter().find(|worker| worker.name() == name).expect("a worker")
 }
 
 /// Shards on all drives.
-async fn shards(world: &World) -> u64 {
+pub async fn shards(world: &World) -> u64 {
     world.engine.drive_statuses().await.iter().map(|(_, status)| status.shards).sum()
 }
 

@@ -127,7 +127,7 @@ async fn an_unknown_outcome_is_said_and_nothing_is_deleted() {
     assert!(matches!(result, Err(PutError::Failure(Failure::Unknown))));
     store.set(Mood::Good);
     assert_eq!(world.get("a").await, Some(bytes(LARGE, 1)));
-    // Its shards are still there: only the end of the session proves that they are garbage.
+    // Its shards are still there: the commit may yet arrive.
     let shards: u64 =
         world.engine.drive_statuses().await.iter().map(|(_, status)| status.shards).sum();
     assert_eq!(shards, 15);

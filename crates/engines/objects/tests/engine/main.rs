@@ -13,6 +13,7 @@ mod collect;
 mod conditions;
 mod copies;
 mod deletes;
+mod doubts;
 mod emptied;
 mod encryption_switch;
 mod expiry;
