@@ -127,6 +127,19 @@ impl Engine {
         Ok(loss)
     }
 
+    /// The pieces of `object` whose drives do not confirm enough shards. A move or a deletion can be the cause too.
+    #[runtime::boxed]
+    pub(crate) async fn unconfirmed_pieces<'a>(
+        &'a self,
+        object: &'a Object,
+    ) -> Result<Vec<Range<u64>>, Failure> {
+        let pieces = self.pieces_of(object, 0..object.len).await?;
+        let states = self.judge_pieces(&pieces).await?;
+        let unconfirmed =
+            pieces.into_iter().zip(states).filter(|(_, it)| *it != BlobState::Readable);
+        Ok(unconfirmed.map(|(piece, _)| piece.range).collect())
+    }
+
     async fn judge_pieces(&self, pieces: &[BodyPiece]) -> Result<Vec<BlobState>, Failure> {
         let mut states = Vec::with_capacity(pieces.len());
         for some in pieces.chunks(BLOBS_AT_ONCE) {

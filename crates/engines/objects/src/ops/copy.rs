@@ -1,6 +1,7 @@
 //! CopyObject: the copy shares the source's blob or part set, so no bytes move, whatever the size. Small bodies,
 //! which lie beside their object, are copied. The copy wraps the same data key under its own key. It rewrites the bytes
-//! only if exactly one of the two is plaintext, or the storage class changes.
+//! only if exactly one of the two is plaintext, or the storage class changes. It fails if the source cannot be read, so
+//! that no unreadable object replaces a good one.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -300,6 +301,23 @@ impl Engine {
         Ok(Some(value.ok_or(Failure::Damaged("checksum"))?))
     }
 
+    /// Fails as a read of `source` would. It reads only where the drives do not confirm enough shards, because a read
+    /// follows shards that have just moved. `false`: the source must be read again.
+    async fn check_shards(&self, source: &Source) -> Result<bool, CopyError> {
+        let object = &source.stored.object;
+        let Some((_, target)) = target_of(&object.body) else { return Ok(true) };
+        // After the wait for a hanging drive, the look-up would be too old to begin a read.
+        let Some(_read) = self.inner.reads.open(source.began, target) else { return Ok(false) };
+        for piece in self.unconfirmed_pieces(object).await.map_err(unreadable)? {
+            let body = self.open_shards(object, source.key.as_ref(), piece, ReadRoute::direct());
+            let mut body = body.await.map_err(unreadable)?;
+            while let Some(bytes) = body.next().await {
+                bytes.map_err(|error| unreadable(error.into()))?;
+            }
+        }
+        Ok(true)
+    }
+
     /// A copy that shares its source's bytes; `None` when the source must be read again.
     async fn sharing(
         &self,
@@ -311,6 +329,9 @@ impl Engine {
         let Some(checksum) = self.checksum_of(source, request, computed).await? else {
             return Ok(None);
         };
+        if !self.check_shards(source).await? {
+            return Ok(None);
+        }
         let source = &source.stored.object;
         Ok(Some(Object {
             last_modified: self.now(),

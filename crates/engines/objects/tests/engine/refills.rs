@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use net::ShardTransport as _;
-use objects::{CompleteError, Engine};
+use objects::{CompleteError, CopyError, Engine};
 use runtime::disk::RealDisk;
 use runtime::{Runtime, SimClock};
 use shards::{Identity, Store, StoreOptions};
 use types::{DriveId, NodeId, RefillId};
 
+use crate::copies::copy;
 use crate::hooked::{Fate, Hook, hooked};
 use crate::repair::Crew;
 use crate::support::*;
@@ -127,4 +128,33 @@ async fn an_upload_that_lost_a_part_with_replaced_drives_replaces_no_object() {
     let completed = world.complete("a", second, &[(1, &etag)]).await;
     assert!(matches!(completed, Err(CompleteError::InvalidPart { number: 1 })), "{completed:?}");
     assert_eq!(world.get("a").await.as_deref(), Some(&b"old"[..]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_of_an_unreadable_object_replaces_no_object() {
+    let world = World::new().await;
+    let content = bytes(LARGE, 1);
+    world.put("a", b"old").await;
+    world.put("whole", &content).await;
+    let upload = world.begin("parts").await;
+    let etag = world.part("parts", upload, 1, &content).await.etag;
+    world.complete("parts", upload, &[(1, &etag)]).await.expect("completed");
+    let check_refused = async || {
+        for source in ["whole", "parts"] {
+            let copied = copy(&world, source, "a").await;
+            assert!(matches!(copied, Err(CopyError::Source(_))), "{source}: {copied:?}");
+            assert_eq!(world.get("a").await.as_deref(), Some(&b"old"[..]));
+        }
+    };
+    make_again(&world, DriveId::new(1)).await;
+    make_again(&world, DriveId::new(2)).await;
+    let offline = world.carrier.detach(DRIVE).expect("a drive");
+    check_refused().await;
+    world.carrier.attach(DRIVE, offline);
+    for source in ["whole", "parts"] {
+        copy(&world, source, "b").await.expect("three shards remain");
+        assert_eq!(world.get("b").await.as_deref(), Some(&content[..]));
+    }
+    make_again(&world, DRIVE).await;
+    check_refused().await;
 }
