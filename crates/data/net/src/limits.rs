@@ -92,6 +92,9 @@ pub(crate) const FORGOTTEN_AFTER: Duration = Duration::from_secs(3600);
 pub(crate) const FACTS_MAX: usize = 32;
 /// Their names and values together.
 pub(crate) const FACTS_MAX_BYTES: usize = 1024;
+/// Shortest message of gossip: more than an Ethernet frame. Health takes an answer as proof of a line, and one with a wrong
+/// MTU carries small messages but no shard.
+pub(crate) const GOSSIP_MESSAGE_MIN_BYTES: usize = 1600;
 /// Longest message of gossip. Of a longer one nothing is read.
 pub(crate) const GOSSIP_MESSAGE_MAX_BYTES: usize = 16 << 10;
 

@@ -44,6 +44,8 @@ enum LineFault {
     Cut,
     /// A firewall drops the connections that begin in this direction.
     DropsCalls,
+    /// The MTU is wrong, so only small calls pass.
+    DropsLargePackets,
     Loses(f64),
     Slow(Duration),
     BytesPerSecond(u64),
@@ -197,7 +199,10 @@ impl Weather {
     /// Whether each part either works or does not. With parts that work at times, no answer of health is right or wrong.
     pub(crate) fn is_clear_cut(&self) -> bool {
         self.active.borrow().iter().all(|fault| match **fault {
-            ActiveFault::Lines(_, fault) => matches!(fault, LineFault::Cut | LineFault::DropsCalls),
+            ActiveFault::Lines(_, fault) => matches!(
+                fault,
+                LineFault::Cut | LineFault::DropsCalls | LineFault::DropsLargePackets
+            ),
             ActiveFault::Disk(_, _, fault) => {
                 matches!(fault, DiskFault::Hangs | DiskFault::Frozen | DiskFault::ReadsFail(1.0))
             }
@@ -227,7 +232,11 @@ impl Weather {
             5..=8 if site.plan.transport.is_none() => {
                 ActiveFault::Stopped(vec![server], StopKind::PowerCut)
             }
-            5 | 6 => ActiveFault::Lines(self.draw_routes(server, dice)?, LineFault::Cut),
+            5 => ActiveFault::Lines(self.draw_routes(server, dice)?, LineFault::Cut),
+            6 => {
+                let faults = [LineFault::Cut, LineFault::DropsLargePackets];
+                ActiveFault::Lines(self.draw_routes(server, dice)?, dice.one_of(&faults))
+            }
             7 => ActiveFault::Lines(self.draw_routes(server, dice)?, LineFault::DropsCalls),
             8 => {
                 let faults = [
@@ -387,6 +396,7 @@ impl LineFault {
         match self {
             Self::Cut => NetworkLine { loss: 1.0, ..line },
             Self::DropsCalls => NetworkLine { drops_calls: true, ..line },
+            Self::DropsLargePackets => NetworkLine { drops_large_packets: true, ..line },
             Self::Loses(loss) => NetworkLine { loss: loss.max(line.loss), ..line },
             Self::Slow(latency) => NetworkLine { latency, ..line },
             Self::BytesPerSecond(bytes_per_second) => NetworkLine { bytes_per_second, ..line },

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use host::node::Connectivity;
+use net::DriveState;
 use types::NodeId;
 
-use super::report::Report;
+use super::report::{DriveReport, Report};
 
 /// The facts that only a cluster of machines has.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -56,12 +57,23 @@ impl Report {
         stopping.map(|(id, _)| *id).collect()
     }
 
-    /// One sentence for each machine that lacks a line or the metadata, or is stopping.
+    /// The machines that did not answer, although one of their drives did. The other drives are problems by themselves.
+    fn late_machines(&self) -> impl Iterator<Item = NodeId> {
+        let is_late = |id| self.machines.as_ref().is_some_and(|it| !it.answering.contains_key(&id));
+        let answers = |drive: &DriveReport| drive.state != DriveState::Away && !drive.is_silent;
+        let running = self.nodes.iter().filter(move |node| node.drives.iter().any(answers));
+        running.map(|node| node.id).filter(move |id| is_late(*id))
+    }
+
+    /// One sentence for each machine that lacks a line or the metadata, is late or is stopping.
     pub(super) fn line_problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
         let has_drives = |id: &NodeId| self.nodes.iter().any(|node| node.id == *id);
         for machine in self.stopping_machines().into_iter().filter(has_drives) {
             problems.push(format!("machine {machine} is stopping, and counts as lost"));
+        }
+        for machine in self.late_machines() {
+            problems.push(format!("machine {machine} did not answer in time and counts as lost"));
         }
         for (from, cut) in self.cut_lines().into_iter().filter(|(_, cut)| !cut.is_empty()) {
             let names: Vec<String> = cut.iter().map(|to| format!("machine {to}")).collect();

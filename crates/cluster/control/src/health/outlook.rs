@@ -491,6 +491,9 @@ mod tests {
         connectivity(&mut stopping, 1).is_stopping = true;
         for report in [unproven, silent, leaderless, stopping] {
             assert_eq!(told(&report), [0, 0, 0]);
+            let judged = assess(&report);
+            assert_eq!(judged.status, Status::Degraded);
+            assert!(judged.problems[0].starts_with(&format!("machine {} ", NodeId::new(1))));
             assert_eq!([1, 3].map(|id| reasons(&report, id).is_empty()), [true, false]);
         }
         let mut upgrading = spread(3, 1);

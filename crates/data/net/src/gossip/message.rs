@@ -10,7 +10,7 @@ use types::NodeId;
 
 use super::facts::{Facts, TooManyFacts};
 use super::table::Word;
-use crate::limits::GOSSIP_MESSAGE_MAX_BYTES;
+use crate::limits::{GOSSIP_MESSAGE_MAX_BYTES, GOSSIP_MESSAGE_MIN_BYTES};
 use crate::link::{LinkError, Message, cut};
 
 /// A node that somebody has heard, what it said of itself, and how long ago.
@@ -30,6 +30,9 @@ struct Wire {
     own: WireWord,
     #[prost(message, repeated, tag = "2")]
     heard: Vec<WireHeard>,
+    /// Fills the message to [`GOSSIP_MESSAGE_MIN_BYTES`]; absent before 0.5.
+    #[prost(bytes = "vec", tag = "3")]
+    padding: Vec<u8>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -56,7 +59,8 @@ pub(super) fn pack(own: &Word, heard: Vec<Heard>) -> Message {
         word: (&word).into(),
         age_ms: u32::try_from(age.as_millis()).unwrap_or(u32::MAX),
     });
-    let wire = Wire { own: own.into(), heard: heard.collect() };
+    let mut wire = Wire { own: own.into(), heard: heard.collect(), padding: Vec::new() };
+    wire.padding = vec![0; GOSSIP_MESSAGE_MIN_BYTES.saturating_sub(wire.encoded_len())];
     Message { pieces: vec![wire.encode_to_vec().into()] }
 }
 
@@ -111,15 +115,22 @@ mod tests {
     }
 
     #[test]
+    fn the_shortest_message_exceeds_an_ethernet_frame() {
+        let message = packed(&Word::default(), Vec::new());
+        assert!(message.len() > 1500, "{}", message.len());
+        assert_eq!(unpack(message).expect("understood").own, Word::default());
+    }
+
+    #[test]
     fn who_says_too_much_is_not_heard() {
         assert!(word((0..33).map(|n| (n.to_string(), String::new()))).is_err());
         assert!(word([("url".to_owned(), "x".repeat(1022))]).is_err());
         let facts = [("url".to_owned(), "x".repeat(1022))].into();
         let own = WireWord { incarnation: 1, facts };
-        let wire = Wire { own: own.clone(), heard: Vec::new() };
+        let wire = Wire { own: own.clone(), ..Wire::default() };
         assert!(unpack(wire.encode_to_vec().into()).is_err());
         let heard = vec![WireHeard { node: 1, word: own, age_ms: 0 }];
-        let wire = Wire { own: WireWord::default(), heard };
+        let wire = Wire { heard, ..Wire::default() };
         assert!(unpack(wire.encode_to_vec().into()).is_err());
         assert!(unpack(Bytes::from_static(b"no message")).is_err());
     }

@@ -53,7 +53,9 @@ impl Kernel {
         let route = datagram.route;
         // A caller sends from a free port to a fixed one.
         let is_call = datagram.to_port < super::FIRST_FREE_PORT;
-        if self.is_lost(route) || (is_call && self.network.line(route).drops_calls) {
+        let line = self.network.line(route);
+        let is_filtered = is_call && line.drops_calls;
+        if self.is_lost(route) || is_filtered || line.is_too_large(datagram.bytes.len()) {
             return;
         }
         let endpoint = SocketPlace::Udp(route.to, datagram.to_port);

@@ -18,6 +18,8 @@ use crate::object::ObjectId;
 use crate::{DiskId, MachineId};
 
 const FIRST_FREE_PORT: u16 = 32768;
+/// What a packet can carry on a line that drops large ones.
+const TUNNEL_PAYLOAD_BYTES: usize = 1350;
 
 /// One direction of the path between two machines.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -30,6 +32,8 @@ pub struct NetworkLine {
     pub loss: f64,
     /// Whether a firewall drops the connections that begin in this direction. Those of the other side still work.
     pub drops_calls: bool,
+    /// Whether full packets vanish without a notice, as where the MTU is smaller than both machines believe.
+    pub drops_large_packets: bool,
 }
 
 impl NetworkLine {
@@ -39,7 +43,12 @@ impl NetworkLine {
         bytes_per_second: 1 << 30,
         loss: 0.0,
         drops_calls: false,
+        drops_large_packets: false,
     };
+
+    fn is_too_large(&self, payload_bytes: usize) -> bool {
+        self.drops_large_packets && payload_bytes > TUNNEL_PAYLOAD_BYTES
+    }
 }
 
 /// What a socket can be bound to. A port serves all addresses of its machine.

@@ -317,6 +317,10 @@ impl Kernel {
         if self.is_lost(route) || self.network.line(call).drops_calls {
             return false;
         }
+        let next = self.network.end(sender).outbox.front();
+        if next.is_some_and(|next| self.network.line(route).is_too_large(next.payload.len())) {
+            return false;
+        }
         let is_acknowledged = !self.is_lost(route.back());
         let state = self.network.end_mut(sender);
         state.unacknowledged = if is_acknowledged { 0 } else { state.unacknowledged + 1 };
