@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use host::clock::ClockCheck;
+use host::cluster::{drive_of_single_store, on_thread};
 use host::keyring::KeyringRotation;
 use host::latest::Latest;
 use host::metadata::cluster_move::MoveFollower;
@@ -21,7 +22,7 @@ use objects::Engine;
 use runtime::disk::Disk;
 use runtime::{Runtime, Workers};
 use tenancy::Gate;
-use types::{AccountId, NodeId};
+use types::{AccountId, DriveId, NodeId};
 
 use crate::backups::ScheduleState;
 use crate::health::traffic::TrafficHistory;
@@ -112,6 +113,25 @@ pub struct MetadataStore {
 }
 
 impl MetadataStore {
+    /// A directory may become a drive although it holds the metadata directory.
+    pub(crate) async fn note_new_drive(&self, drive: DriveId) {
+        // Replicas outlive a hanging disk under the metadata directory, so nothing may wait for that disk.
+        if !self.whereabouts.now().is_single() {
+            return;
+        }
+        let disk = self.disk.clone();
+        let dir = self.dir.clone();
+        let around = on_thread("store-drive", move || drive_of_single_store(&disk, &dir)).await;
+        if around.is_ok_and(|around| around == Some(drive)) {
+            self.whereabouts.note_drive(drive);
+        }
+    }
+
+    /// The one of `drives` with which a single store would be lost.
+    pub(crate) fn drive_among(&self, drives: &[DriveId]) -> Option<DriveId> {
+        self.whereabouts.now().within_drives.into_iter().find(|drive| drives.contains(drive))
+    }
+
     /// This machine's part in the moves of a cluster's metadata.
     pub fn follower(&self, runtime: &Runtime) -> MoveFollower {
         MoveFollower {

@@ -147,7 +147,7 @@ impl ProblemKind {
                 "Move the file back to its drive while the store is stopped; or start the store, and the copy is made again."
             }
             Self::DriveMissing => {
-                "Bring the drive back. If it is lost, replace or remove it or its machine: repair then rebuilds its shards."
+                "Bring the drive back. If it is lost, replace or remove it or its machine, unless that is done: repair then rebuilds its shards."
             }
             Self::ObjectLost => {
                 "If its bucket is replicated, `undercroft replicate fetch BUCKET` refills it from the target. Otherwise restore it from a backup, or upload it again. Until then, reads of these bytes fail."

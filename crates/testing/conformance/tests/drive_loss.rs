@@ -202,6 +202,24 @@ fn the_drive_with_the_only_metadata_store_cannot_be_removed() {
     let id = first["id"].as_str().expect("an id");
     ask(&["drive", "drain", id]).succeeded();
     ask(&["drive", "remove", id]).refused("the only copy of the metadata");
+    ask(&["drive", "remove", id, "--forced"]).refused("the only copy of the metadata");
+    server.stop();
+}
+
+#[test]
+fn a_server_without_drives_takes_a_new_one_and_finds_its_metadata_in_it() {
+    let scratch = Scratch::new();
+    let launch = Launch::subcommand(&scratch, "serve").arg("--data=a").arg("--meta=b/meta");
+    let server = launch.start().unwrap_or_else(|refused| panic!("{}", refused.said));
+    let ask =
+        |args: &[&str]| undercroft(&scratch, &[args, &["--meta", "b/meta", "--json"]].concat());
+    let lost = ask(&["drive", "list"]).json()[0].clone();
+    ask(&["drive", "remove", lost["id"].as_str().expect("an id"), "--forced"]).succeeded();
+    let path = scratch.path().join("b");
+    let added = ask(&["drive", "add", path.to_str().expect("text")]).json();
+    assert_eq!(added["node"], lost["node"]);
+    let id = added["id"].as_str().expect("an id");
+    ask(&["drive", "remove", id, "--forced"]).refused("the only copy of the metadata");
     server.stop();
 }
 

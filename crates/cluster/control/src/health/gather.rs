@@ -498,7 +498,7 @@ fn metadata(whereabouts: &Whereabouts) -> MetadataReport {
         path: location.path,
         wanted: location.replicas,
         is_outside: location.is_outside,
-        is_in_a_drive: location.is_in_a_drive,
+        is_in_a_drive: !location.within_drives.is_empty(),
         ..MetadataReport::default()
     }
 }

@@ -251,11 +251,14 @@ impl Operation for AddDrive {
         if member.is_some_and(|member| member.node.reach().is_ephemeral) {
             return Err(DrivesError::Ephemeral);
         }
-        let first = || control.engine.layout().drives.first().map(|drive| drive.node);
-        let node = member.map(|member| member.id).or_else(first).ok_or(DrivesError::NoNodeId)?;
+        let known = control.engine.layout();
+        let of_drives = known.drives.first().map(|drive| drive.node);
+        let of_drives = of_drives.or(known.removed.last().map(|drive| drive.node));
+        let node = member.map(|member| member.id).or(of_drives).ok_or(DrivesError::NoNodeId)?;
         let tier = allowed_tier(control, self.tier.unwrap_or_default()).await?;
         let mut drive =
             Drive { tier, ..control.drives.make(&self.path, node, control.engine.layout()).await? };
+        control.store.note_new_drive(drive.id).await;
         if let Some(member) = member {
             member.node.zone().clone_into(&mut drive.zone);
         }
@@ -351,10 +354,10 @@ impl Operation for ReplaceDrive {
         let note = match control.drives.await_refill(id).await {
             true => "It was recreated, and repair refills it: see status.".to_owned(),
             false => format!(
-                "The drive has not been recreated yet. The request stays pending for {}, or until the server restarts. \
-                 In that time the server rebuilds the drive as soon as its directory is empty, even if its disk is only \
-                 unmounted. `undercroft drive list` shows the time left. If you mount the new disk later, repeat this \
-                 command.",
+                "Nothing was recreated yet, because the drive's directory is not empty or does not answer. The request \
+                 stays pending for {}, or until the server restarts. In that time the server rebuilds the drive as soon \
+                 as its directory is empty, even if its disk is only unmounted. `undercroft drive list` shows the time \
+                 left. If you mount the new disk later, repeat this command.",
                 TimeSpan(REFILL_ORDER_LIFETIME)
             ),
         };

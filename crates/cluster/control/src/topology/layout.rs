@@ -283,11 +283,13 @@ fn unstored(failure: Failure) -> LayoutChangeError {
     }
 }
 
-/// Refuses a forced removal of drives that are present, while waiting would save objects or the quorum of the metadata.
+/// Refuses a forced removal of the only copy of the metadata, and of drives that are present while waiting would save
+/// objects or the quorum of the metadata.
 pub(crate) async fn check_forced_removal(
     control: &Control,
     drives: &[DriveId],
 ) -> Result<(), LayoutChangeError> {
+    check_no_store(control, drives)?;
     let mut is_present = false;
     for drive in drives {
         is_present |= control.engine.look_at_drive(*drive).await.state != DriveState::Away;
@@ -310,14 +312,20 @@ pub(crate) async fn shutdown_warning(control: &Control, drives: &[DriveId]) -> O
     (!reasons.is_empty()).then(|| format!("Do not switch it off yet: {}.", reasons.join("; ")))
 }
 
+/// The server would go on writing to a removed drive that holds its single store, and the operator may erase that drive.
+fn check_no_store(control: &Control, going: &[DriveId]) -> Result<(), LayoutChangeError> {
+    match control.store.drive_among(going) {
+        Some(drive) => Err(LayoutChangeError::HasStore { drive, dir: control.store.dir.clone() }),
+        None => Ok(()),
+    }
+}
+
 async fn check_no_metadata(control: &Control, drives: &[Drive]) -> Result<(), LayoutChangeError> {
+    let going: Vec<DriveId> = drives.iter().map(|drive| drive.id).collect();
+    check_no_store(control, &going)?;
     let layout = stored(control).await?;
     let status = control.kv.status().await.map_err(Failure::from)?;
-    let dir = &control.store.dir;
     for drive in drives {
-        if status.engine == "lsm" && dir.starts_with(&drive.path_hint) {
-            return Err(LayoutChangeError::HasStore { drive: drive.id, dir: dir.clone() });
-        }
         let mut here = status.members.iter().filter(|member| member.drive == drive.id);
         // A learner counts too: while the membership changes, the status shows voters as learners.
         if here.any(|member| member.state != MemberState::Down) {
@@ -325,7 +333,6 @@ async fn check_no_metadata(control: &Control, drives: &[Drive]) -> Result<(), La
         }
     }
     // The voter of a dead drive stays a member until the drive has left, if no other drive can take its place.
-    let going: Vec<DriveId> = drives.iter().map(|drive| drive.id).collect();
     if quorum::depends_on(&status, &layout, &going) {
         return Err(LayoutChangeError::HasQuorum);
     }

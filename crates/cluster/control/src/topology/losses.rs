@@ -106,7 +106,7 @@ impl DataLoss {
             text += &format!(" {uploads} parts, which their clients must send again.");
         }
         if self.endangers_quorum {
-            text += " The metadata could lose its quorum, and all requests would then fail.";
+            text += " The metadata could lose its quorum or its only copy, and all requests would then fail.";
         }
         text
     }
@@ -174,7 +174,8 @@ pub async fn count(control: &Control, going: &[DriveId]) -> Result<DataLoss, Fai
     }
     let (engine, report) = (&control.engine, control.health.report().await);
     let domains = DriveDomains::of(&engine.layout());
-    let endangers_quorum = quorum::depends_on(&control.kv.status().await?, &engine.layout(), going);
+    let endangers_quorum = control.store.drive_among(going).is_some()
+        || quorum::depends_on(&control.kv.status().await?, &engine.layout(), going);
     let going: BTreeSet<DriveId> = going.iter().copied().collect();
     let mut now = DriveOutage::default();
     for drive in report.drives() {

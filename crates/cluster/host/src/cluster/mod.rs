@@ -27,7 +27,7 @@ mod survey;
 mod takeover;
 mod waiting;
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,11 +58,11 @@ pub(crate) use refusal::Refusal;
 pub use remake::{Remake, Target};
 pub(crate) use restored::note_dirs;
 pub use standing::ReplicaStanding;
-pub use survey::{Found, look_at};
+pub use survey::{Found, drive_of_single_store, look_at};
 pub use takeover::DriveTakeover;
 pub use waiting::ReplicaAppeared;
 
-use crate::home::MachineFiles;
+use crate::home::{MachineFiles, lies_in};
 use crate::metadata::cluster_move::refuse_if_left;
 use crate::metadata::{self, Keeper, Location, SessionOwner, Unclear, Wishes, end_sessions_of};
 use crate::node::Node;
@@ -82,8 +82,8 @@ pub struct Cluster {
     pub store: metadata::Store,
     /// Keeps the replicas of the records on drives that are there, where there are replicas.
     pub keeper: Option<Arc<Keeper>>,
-    /// Whether they are in a single store inside of a drive, and lost with it.
-    pub(crate) is_metadata_in_a_drive: bool,
+    /// See [`Location::within_drives`].
+    pub(crate) metadata_drives: BTreeSet<DriveId>,
     /// The way to the drives of this process.
     pub carrier: Arc<LocalTransport>,
     /// All drives that belong to it, those of other machines among them.
@@ -218,13 +218,15 @@ impl Opener<'_> {
         control.end().await?;
         let (carrier, places) = (Arc::new(LocalTransport::new(stores)), Arc::new(places));
         let (store, keeper) = (store.clone(), None);
-        let is_single = matches!(store, metadata::Store::Single(_));
-        let is_metadata_in_a_drive = is_single && is_in_a_drive(self.meta, &places, &layout);
+        let metadata_drives = match store {
+            metadata::Store::Single(_) => drives_around(&self.disk, self.meta, &places, &layout),
+            metadata::Store::Replicas(_) | metadata::Store::Outside(..) => BTreeSet::new(),
+        };
         let mut cluster = Cluster {
             kv,
             store,
             keeper,
-            is_metadata_in_a_drive,
+            metadata_drives,
             carrier,
             layout,
             node,
@@ -526,7 +528,7 @@ impl Cluster {
             path: self.store.place(meta),
             replicas: u32::try_from(wanted).unwrap_or(0),
             is_outside: matches!(self.store, metadata::Store::Outside(..)),
-            is_in_a_drive: self.is_metadata_in_a_drive,
+            within_drives: self.metadata_drives.clone(),
         }
     }
 
@@ -540,7 +542,7 @@ impl Cluster {
                 let wanted = keeper.wanted();
                 Some(there.min(wanted).saturating_sub(wanted / 2 + 1))
             }
-            None => self.is_metadata_in_a_drive.then_some(0),
+            None => (!self.metadata_drives.is_empty()).then_some(0),
         }
     }
 
@@ -550,9 +552,17 @@ impl Cluster {
     }
 }
 
-fn is_in_a_drive(meta: &Path, places: &Places, layout: &Layout) -> bool {
-    let mut paths = layout.drives.iter().filter_map(|drive| places.get(drive.id).path);
-    paths.any(|path| meta.starts_with(path))
+/// The drives that the single store in `meta` depends on: the one that its path names, and the one that links lead to.
+fn drives_around(
+    disk: &Arc<dyn Disk>,
+    meta: &Path,
+    places: &Places,
+    layout: &Layout,
+) -> BTreeSet<DriveId> {
+    let is_named = |id: &DriveId| places.get(*id).path.is_some_and(|path| lies_in(meta, &path));
+    let named = layout.drives.iter().map(|drive| drive.id).filter(is_named);
+    let reached = drive_of_single_store(disk, meta).filter(|id| layout.drive(*id).is_some());
+    named.chain(reached).collect()
 }
 
 /// Ends the writer sessions of a node, but for its `own`; those of a process that is no node yet stay.

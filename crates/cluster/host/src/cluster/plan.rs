@@ -86,6 +86,10 @@ pub(super) fn plan(
     if let Refill::Only(accepted) = refill
         && !may_hide_layout
     {
+        let is_blank = layout.drives.is_empty() && present.is_empty();
+        if let Some(path) = accepted.first().filter(|_| is_blank) {
+            return Err(Refusal::NothingToRefill { path: path.clone() });
+        }
         accepted.iter().try_for_each(|path| check_accepted(path, &seen, &gone))?;
     }
     let is_refilled = |slot: &Slot| match refill {
@@ -317,6 +321,18 @@ mod tests {
         let accepted = [PathBuf::from("a")];
         let refused = plan(&layout, CLUSTER, moved, Refill::Only(&accepted));
         assert!(matches!(refused, Err(Refusal::NotAccepted { .. })), "its drive was moved away");
+    }
+
+    #[test]
+    fn a_machine_without_any_drive_is_not_advised_to_found_a_second_cluster() {
+        let accepted = [PathBuf::from("a")];
+        let refused =
+            plan(&Layout::empty(), "", vec![seen("a", Found::Empty)], Refill::Only(&accepted));
+        let message = refused.expect_err("refused").to_string();
+        assert!(
+            message.contains("new, empty cluster") && message.contains("replace.md"),
+            "{message}"
+        );
     }
 
     #[test]

@@ -123,6 +123,16 @@ pub(crate) enum Refusal {
         /// What is there, or why it is no such place.
         why: String,
     },
+    /// A directory was to be filled again on a machine that knows of no drive.
+    #[error(
+        "--accept-empty {} is refused: this machine has no drive and knows of none, so no lost drive was there. Nothing \
+         was changed. A start without the flag can found a new, empty cluster. If a disk is not mounted, mount it. If \
+         all are lost, replace the machine or restore a backup: see docs/operate/replace.md", path.display()
+    )]
+    NothingToRefill {
+        /// The directory.
+        path: PathBuf,
+    },
     /// A directory that cannot be looked into, and is not known to be a drive that failed.
     #[error("{} cannot be used: {why}. Nothing was changed", path.display())]
     Unreadable {

@@ -306,7 +306,7 @@ impl Opener<'_> {
                 }
                 cluster.store = Store::Replicas(raft);
                 cluster.kv = self.records(&cluster.store);
-                cluster.is_metadata_in_a_drive = false;
+                cluster.metadata_drives.clear();
                 self.keep(&mut cluster, &[])?;
                 let note = format!("Metadata was moved from a single store to {first} replicas.");
                 cluster.notes.push(note);

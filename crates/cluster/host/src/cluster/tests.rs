@@ -106,6 +106,20 @@ async fn a_cluster_keeps_the_format_of_its_first_start() {
 }
 
 #[tokio::test]
+async fn a_single_store_is_found_in_its_drive_behind_a_link() {
+    let place = Place::new();
+    let outside = place.serve(&["a", "b"]).await.expect("a first start");
+    assert!(outside.metadata_drives.is_empty());
+    close(outside).await;
+    std::fs::rename(place.path("meta"), place.path("b/meta")).expect("moved");
+    std::os::unix::fs::symlink(place.path("b/meta"), place.path("meta")).expect("linked");
+    let inside = place.serve(&["a", "b"]).await.expect("a second start");
+    let holder = inside.layout.drives.iter().find(|drive| drive.path_hint.ends_with("/b"));
+    assert_eq!(inside.metadata_drives, [holder.expect("a drive").id].into());
+    close(inside).await;
+}
+
+#[tokio::test]
 async fn a_second_opener_is_refused() {
     let place = Place::new();
     let first = place.dev(None).await.expect("a first start");
