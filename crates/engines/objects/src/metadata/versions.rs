@@ -112,6 +112,15 @@ impl KeyState {
 }
 
 impl Displaced {
+    /// The object that a new head replaces for good.
+    pub(crate) fn destroyed(&self) -> Option<&Object> {
+        if self.key.bucket.flags.versioning == Versioning::Enabled {
+            return None;
+        }
+        let is_null = |it: &&Object| it.lineage.name(it.version) == VersionName::Null;
+        self.key.object().filter(is_null).or_else(|| self.null.as_ref()?.version.object())
+    }
+
     /// Nothing: the key has no head.
     pub(crate) fn nothing(bucket: BucketState) -> Self {
         Self { key: KeyState { bucket, head: None }, null: None, moving_body: Bytes::new() }

@@ -1,8 +1,9 @@
-//! CopyObject: the copy shares the source's blob or part set, so no bytes move, whatever the size. Small bodies,
+//! CopyObject: the copy shares the source's blob or part set, so it writes no bytes, whatever the size. Small bodies,
 //! which lie beside their object, are copied. The copy wraps the same data key under its own key. It rewrites the bytes
 //! only if exactly one of the two is plaintext, or the storage class changes. It fails if the source cannot be read, so
 //! that no unreadable object replaces a good one.
 
+use std::iter;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -27,6 +28,7 @@ use crate::metadata::commit::{Committer, Verdict};
 use crate::metadata::ledger::Ledger;
 use crate::metadata::pending::TakenBytes;
 use crate::metadata::proof::{self, VersionProof, VersionTarget, WriteProof};
+use crate::metadata::read_horizon::OpenRead;
 use crate::metadata::versions::{Displaced, StoredObject};
 use crate::model::{
     CopyHeaders, CopyRequest, DeclaredDigests, ObjectHeaders, OutputStream, ReadConditions,
@@ -86,6 +88,9 @@ struct CopyJob<'a> {
     chosen: Chosen,
     computed: Option<Computed>,
     rewritten: Option<Rewritten>,
+    /// Set once the source was read to its end. A version that replaces it meanwhile is too new to have rotted, and
+    /// reading each would never end.
+    has_read_all: bool,
 }
 
 impl Engine {
@@ -114,6 +119,7 @@ impl Engine {
             chosen,
             computed: None,
             rewritten: None,
+            has_read_all: false,
         };
         kv::transact_with(&self.inner.runtime, job, |job| async move {
             Ok(match Box::pin(self.try_copy(job, committer)).await? {
@@ -133,6 +139,9 @@ impl Engine {
         let (from, to, request) = (job.from.place(), Place::of(job.target), job.request);
         let (conditions, encryption) = (&request.source_conditions, &request.options.encryption);
         let source = self.find_source(job.from, conditions, request.source_key.as_ref()).await?;
+        // It begins at once, because a look-up is too old for that after a wait for a drive.
+        let read = target_of(&source.stored.object.body)
+            .and_then(|(_, target)| self.inner.reads.open(source.began, target));
         let (stored, key) = (&source.stored, self.read_key(to).await?);
         proof::apply_to_current(&job.read_check, &key)?;
         request.conditions.check(key.etag()).map_err(PutError::from)?;
@@ -146,19 +155,24 @@ impl Engine {
         if !self.rewrite(job, &source).await? {
             return Ok(None);
         }
+        let Some(displaced) = self.read_displaced(to, key).await? else { return Ok(None) };
         let class = &job.chosen.class;
         let (object, body_key) = match &job.rewritten {
             Some(Rewritten { taken, key, .. }) => {
                 let headers = headers_of(&stored.object, request);
-                (Some(self.object_of(to, class.clone(), headers, taken)), key)
+                (self.object_of(to, class.clone(), headers, taken), key)
             }
-            None => (self.sharing(&source, request, class, &mut job.computed).await?, &source.key),
+            None => {
+                let checksum = self.checksum_of(&source, request, &mut job.computed).await?;
+                let Some(checksum) = checksum else { return Ok(None) };
+                if !self.check_shards(&source, read, &displaced, &mut job.has_read_all).await? {
+                    return Ok(None);
+                }
+                (self.sharing(&stored.object, request, class, checksum), &source.key)
+            }
         };
-        let seal =
-            self.seal_for(&job.target.bucket, &key.bucket, encryption, body_key.as_ref()).await?;
-        let (Some(object), Some(displaced)) = (object, self.read_displaced(to, key).await?) else {
-            return Ok(None);
-        };
+        let bucket = &displaced.key.bucket;
+        let seal = self.seal_for(&job.target.bucket, bucket, encryption, body_key.as_ref()).await?;
         let tags = request.options.tags.as_ref().unwrap_or(&stored.object.tags).clone();
         let mut object = Object { tags, lock, seal, acl: request.options.acl.clone(), ..object };
         let mut ledger = Ledger::new(object.last_modified);
@@ -301,39 +315,46 @@ impl Engine {
         Ok(Some(value.ok_or(Failure::Damaged("checksum"))?))
     }
 
-    /// Fails as a read of `source` would. It reads only where the drives do not confirm enough shards, because a read
-    /// follows shards that have just moved. `false`: the source must be read again.
-    async fn check_shards(&self, source: &Source) -> Result<bool, CopyError> {
+    /// Fails as a read of the source would. It reads all of it only if the copy destroys other bytes, because only a read
+    /// finds rot. Otherwise it reads where the drives do not confirm enough shards, which may just have moved.
+    /// `false`: the source must be read again.
+    async fn check_shards(
+        &self,
+        source: &Source,
+        read: Option<OpenRead>,
+        displaced: &Displaced,
+        has_read_all: &mut bool,
+    ) -> Result<bool, CopyError> {
         let object = &source.stored.object;
-        let Some((_, target)) = target_of(&object.body) else { return Ok(true) };
-        // After the wait for a hanging drive, the look-up would be too old to begin a read.
-        let Some(_read) = self.inner.reads.open(source.began, target) else { return Ok(false) };
-        for piece in self.unconfirmed_pieces(object).await.map_err(unreadable)? {
+        let Some(shared) = target_of(&object.body) else { return Ok(true) };
+        let destroys = displaced.destroyed().is_some_and(|it| target_of(&it.body) != Some(shared));
+        let pieces = match destroys && !*has_read_all {
+            true => iter::once(0..object.len).collect(),
+            false => self.unconfirmed_pieces(object).await.map_err(unreadable)?,
+        };
+        if !pieces.is_empty() && read.is_none() {
+            return Ok(false);
+        }
+        for piece in pieces {
             let body = self.open_shards(object, source.key.as_ref(), piece, ReadRoute::direct());
             let mut body = body.await.map_err(unreadable)?;
             while let Some(bytes) = body.next().await {
                 bytes.map_err(|error| unreadable(error.into()))?;
             }
         }
+        *has_read_all |= destroys;
         Ok(true)
     }
 
-    /// A copy that shares its source's bytes; `None` when the source must be read again.
-    async fn sharing(
+    /// A copy that shares the bytes of `source`.
+    fn sharing(
         &self,
-        source: &Source,
+        source: &Object,
         request: &CopyRequest,
         class: &StorageClass,
-        computed: &mut Option<Computed>,
-    ) -> Result<Option<Object>, CopyError> {
-        let Some(checksum) = self.checksum_of(source, request, computed).await? else {
-            return Ok(None);
-        };
-        if !self.check_shards(source).await? {
-            return Ok(None);
-        }
-        let source = &source.stored.object;
-        Ok(Some(Object {
+        checksum: Option<StoredChecksum>,
+    ) -> Object {
+        Object {
             last_modified: self.now(),
             checksum,
             version: self.new_version(),
@@ -341,7 +362,7 @@ impl Engine {
             headers: headers_of(source, request),
             restore: None,
             ..source.clone()
-        }))
+        }
     }
 }
 

@@ -144,6 +144,8 @@ async fn a_copy_of_an_unreadable_object_replaces_no_object() {
             let copied = copy(&world, source, "a").await;
             assert!(matches!(copied, Err(CopyError::Source(_))), "{source}: {copied:?}");
             assert_eq!(world.get("a").await.as_deref(), Some(&b"old"[..]));
+            let copied = copy(&world, source, "new").await;
+            assert!(matches!(copied, Err(CopyError::Source(_))), "{source}: {copied:?}");
         }
     };
     make_again(&world, DriveId::new(1)).await;

@@ -18,6 +18,7 @@ use placement::{DriveRole, Layout};
 use runtime::{Progress, Runtime, SimClock, Throttle, Worker};
 use types::{BlobId, BucketId, DriveId, Token};
 
+use crate::copies::copy;
 use crate::support::*;
 
 /// The least length of an object whose shards have files of their own.
@@ -229,6 +230,19 @@ async fn only_a_sweep_that_an_operator_asks_for_reads_headers() {
     assert_eq!((found.missing, found.corrupt), (1, 0));
     scrubber.round("sweep").await;
     assert_eq!(scrubber.engine.scrub_metrics().corrupt, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_finds_unknown_rot_before_it_destroys_an_object() {
+    let world = World::new().await;
+    world.put("good", b"old").await;
+    world.put("rotten", &bytes(FILES, 1)).await;
+    for (drive, header) in shards(&world).await {
+        flip(&file(&world, drive, header.id), 700_000);
+    }
+    let copied = copy(&world, "rotten", "good").await;
+    assert!(matches!(copied, Err(CopyError::Source(_))), "{copied:?}");
+    assert_eq!(world.get("good").await.as_deref(), Some(&b"old"[..]));
 }
 
 #[tokio::test(flavor = "multi_thread")]
