@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use host::clock::ClockCheck;
-use host::cluster::{drive_of_single_store, on_thread};
+use host::cluster::{SingleStore, on_thread};
 use host::keyring::KeyringRotation;
 use host::latest::Latest;
 use host::metadata::cluster_move::MoveFollower;
@@ -114,17 +114,22 @@ pub struct MetadataStore {
 
 impl MetadataStore {
     /// A directory may become a drive although it holds the metadata directory.
-    pub(crate) async fn note_new_drive(&self, drive: DriveId) {
+    pub(crate) async fn note_new_drive(&self, drive: DriveId, path: PathBuf) {
         // Replicas outlive a hanging disk under the metadata directory, so nothing may wait for that disk.
         if !self.whereabouts.now().is_single() {
             return;
         }
-        let disk = self.disk.clone();
-        let dir = self.dir.clone();
-        let around = on_thread("store-drive", move || drive_of_single_store(&disk, &dir)).await;
-        if around.is_ok_and(|around| around == Some(drive)) {
+        let store = SingleStore::new(self.disk.clone(), &self.dir);
+        if on_thread("store-drive", move || store.depends_on(drive, &path)).await.unwrap_or(true) {
             self.whereabouts.note_drive(drive);
         }
+    }
+
+    /// Whether a single store would be lost with the former disk of `drive`, which was at `path`.
+    pub(crate) async fn needs_former_disk(&self, drive: DriveId, path: PathBuf) -> bool {
+        let store = SingleStore::new(self.disk.clone(), &self.dir);
+        self.drive_among(&[drive]).is_some()
+            && !on_thread("store-drive", move || store.is_on_new_disk(&path)).await.unwrap_or(false)
     }
 
     /// The one of `drives` with which a single store would be lost.

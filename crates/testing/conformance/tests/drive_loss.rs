@@ -203,6 +203,13 @@ fn the_drive_with_the_only_metadata_store_cannot_be_removed() {
     ask(&["drive", "drain", id]).succeeded();
     ask(&["drive", "remove", id]).refused("the only copy of the metadata");
     ask(&["drive", "remove", id, "--forced"]).refused("the only copy of the metadata");
+    ask(&["drive", "replace", id]).refused("the only copy of the metadata");
+    let store = scratch.path().join("a/meta/kv");
+    let hidden = store.with_extension("hidden");
+    std::fs::rename(&store, &hidden).expect("moved");
+    await_status(&server, "degraded");
+    assert!(server.health()["problems"].to_string().contains("the next start will fail"));
+    std::fs::rename(&hidden, &store).expect("moved back");
     server.stop();
 }
 

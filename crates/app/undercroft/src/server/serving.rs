@@ -9,7 +9,7 @@ use api_events::EventsFace;
 use api_s3::{FeedServices, S3Config, S3Limits, S3Server, WebsiteConfig};
 use bucket_logs::{BucketLogs, BucketLogsConfig};
 use control::Control;
-use control::health::{CensusWorker, readiness};
+use control::health::{CensusWorker, SingleStoreCheck, readiness};
 use control::one_address::OneAddress;
 use control::transport::registry::RegistryEntry;
 use control::transport::sockets::ControlSockets;
@@ -64,6 +64,9 @@ pub(super) async fn serve_engine(
     let listeners = early.bind_rest(config, is_gateway, tables.is_some(), obstacle).await?;
     let whereabouts = Whereabouts::new(cluster.metadata_location(&config.meta));
     let source = health_source(start, &engine, &whereabouts, &workers, &secrets);
+    if let Some(store) = cluster.single_store(&config.meta) {
+        source.add_check(SingleStoreCheck { store, whereabouts: whereabouts.clone() });
+    }
     let sweeps = Sweeps::new(engine.clone(), followed.is_some());
     let restart = Arc::new(RestartCheck::new(cluster, engine.clone(), sweeps.clone()));
     let _checking = restart.clone().check().await;

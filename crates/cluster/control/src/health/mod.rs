@@ -19,6 +19,7 @@ pub mod repair_waits;
 mod reply;
 mod report;
 mod scrub;
+mod single_store;
 pub mod tenant_work;
 #[cfg(test)]
 mod testing;
@@ -48,3 +49,4 @@ pub use report::{
     NodeReport, ReplicaState, Report, WorkerReports,
 };
 pub use scrub::ScrubCheck;
+pub use single_store::SingleStoreCheck;

@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use host::watch::{NewDriveError, REFILL_ORDER_LIFETIME};
 use membership::nodes::{self, NodeError, Role};
@@ -21,6 +22,9 @@ use crate::topology::layout::{self, LayoutChangeError};
 const BEFORE_FINALIZE: &str = "The upgrade is not finalized. After a rollback, the older release adds this drive \
     again if --data still names it. If the drive has the metadata directory, it keeps the machine's secrets until \
     you finalize.";
+
+/// How long a replacement waits for a disk that may hang.
+const LOOK_PATIENCE: Duration = Duration::from_secs(5);
 
 /// Lists all drives of the cluster.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -198,6 +202,12 @@ pub enum DrivesError {
     /// Only the drive's own node can replace it.
     #[error("drive {0} is not one of this machine: ask on node {1}")]
     OnOtherNode(DriveId, NodeId),
+    /// The server runs on a single store that a new disk would not have.
+    #[error(
+        "drive {0} holds the only copy of the metadata. Nothing was changed: keep its disk, run `undercroft meta backup` \
+         while the server still runs, and restore that backup onto the new disk, which must hold nothing else"
+    )]
+    HasStore(DriveId),
     /// The machine has neither a membership nor a drive to take its id from.
     #[error("this machine has no id yet")]
     NoNodeId,
@@ -223,6 +233,7 @@ impl OperationError for DrivesError {
         match self {
             Self::Unknown(_) => ErrorKind::NotFound,
             Self::OnOtherNode(..) | Self::NoNodeId | Self::Ephemeral => ErrorKind::Invalid,
+            Self::HasStore(_) => ErrorKind::Conflict,
             Self::Directory(error) => error.kind(),
             Self::Node(error) => error.kind(),
             Self::Layout(error) => error.kind(),
@@ -258,7 +269,7 @@ impl Operation for AddDrive {
         let tier = allowed_tier(control, self.tier.unwrap_or_default()).await?;
         let mut drive =
             Drive { tier, ..control.drives.make(&self.path, node, control.engine.layout()).await? };
-        control.store.note_new_drive(drive.id).await;
+        control.store.note_new_drive(drive.id, self.path.clone()).await;
         if let Some(member) = member {
             member.node.zone().clone_into(&mut drive.zone);
         }
@@ -348,6 +359,11 @@ impl Operation for ReplaceDrive {
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
         let Drive { id, node, state, path_hint, .. } = find(control, self.id).await?;
+        let is_needed = control.store.needs_former_disk(id, PathBuf::from(&path_hint));
+        if runtime::timeout(&*control.runtime.clock, LOOK_PATIENCE, is_needed).await != Some(false)
+        {
+            return Err(DrivesError::HasStore(id));
+        }
         if !control.drives.refill(id) {
             return Err(DrivesError::OnOtherNode(id, node));
         }

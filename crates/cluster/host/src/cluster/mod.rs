@@ -21,6 +21,7 @@ mod remade;
 mod remake;
 mod removed;
 mod restored;
+mod single_store;
 mod standing;
 mod store;
 mod survey;
@@ -57,12 +58,13 @@ pub use recovered::{RECOVERY_HOLD, RECOVERY_NOTE, STILL_TO_JOIN, forget_machines
 pub(crate) use refusal::Refusal;
 pub use remake::{Remake, Target};
 pub(crate) use restored::note_dirs;
+pub use single_store::SingleStore;
 pub use standing::ReplicaStanding;
-pub use survey::{Found, drive_of_single_store, look_at};
+pub use survey::{Found, look_at};
 pub use takeover::DriveTakeover;
 pub use waiting::ReplicaAppeared;
 
-use crate::home::{MachineFiles, lies_in};
+use crate::home::MachineFiles;
 use crate::metadata::cluster_move::refuse_if_left;
 use crate::metadata::{self, Keeper, Location, SessionOwner, Unclear, Wishes, end_sessions_of};
 use crate::node::Node;
@@ -219,7 +221,9 @@ impl Opener<'_> {
         let (carrier, places) = (Arc::new(LocalTransport::new(stores)), Arc::new(places));
         let (store, keeper) = (store.clone(), None);
         let metadata_drives = match store {
-            metadata::Store::Single(_) => drives_around(&self.disk, self.meta, &places, &layout),
+            metadata::Store::Single(_) => {
+                SingleStore::new(self.disk.clone(), self.meta).drives(&places, &layout)
+            }
             metadata::Store::Replicas(_) | metadata::Store::Outside(..) => BTreeSet::new(),
         };
         let mut cluster = Cluster {
@@ -521,6 +525,12 @@ impl Cluster {
         }
     }
 
+    /// The directory of its single store, if it has one in `meta`.
+    pub fn single_store(&self, meta: &Path) -> Option<SingleStore> {
+        let is_single = matches!(self.store, metadata::Store::Single(_));
+        is_single.then(|| SingleStore::new(self.maker.disk().clone(), meta))
+    }
+
     /// Where the metadata is; `meta` is its directory.
     pub fn metadata_location(&self, meta: &Path) -> Location {
         let wanted = self.keeper.as_ref().map_or(0, |keeper| keeper.wanted());
@@ -550,19 +560,6 @@ impl Cluster {
     pub fn owner(&self) -> SessionOwner {
         owner(self.node, &self.layout)
     }
-}
-
-/// The drives that the single store in `meta` depends on: the one that its path names, and the one that links lead to.
-fn drives_around(
-    disk: &Arc<dyn Disk>,
-    meta: &Path,
-    places: &Places,
-    layout: &Layout,
-) -> BTreeSet<DriveId> {
-    let is_named = |id: &DriveId| places.get(*id).path.is_some_and(|path| lies_in(meta, &path));
-    let named = layout.drives.iter().map(|drive| drive.id).filter(is_named);
-    let reached = drive_of_single_store(disk, meta).filter(|id| layout.drive(*id).is_some());
-    named.chain(reached).collect()
 }
 
 /// Ends the writer sessions of a node, but for its `own`; those of a process that is no node yet stay.

@@ -9,10 +9,8 @@ use anyhow::Context;
 use placement::Layout;
 use runtime::disk::Disk;
 use shards::{Identity, Store};
-use types::DriveId;
 
 use super::{cannot, mounts};
-use crate::metadata::single_dir;
 use crate::places::{META_INSIDE, Mode};
 
 /// A place where a drive is or may be made.
@@ -126,12 +124,6 @@ pub fn look_at(disk: &Arc<dyn Disk>, path: &Path) -> Found {
         },
         Err(error) => Found::Unreadable(error.to_string()),
     }
-}
-
-/// The drive in which the single store of `meta` lies, whatever links lead there. Blocks, but only on the store's disk.
-pub fn drive_of_single_store(disk: &Arc<dyn Disk>, meta: &Path) -> Option<DriveId> {
-    let real = single_dir(meta).canonicalize().ok()?;
-    real.ancestors().find_map(|dir| Some(Store::identity(disk.clone(), dir).ok()??.drive))
 }
 
 fn is_harmless(name: &str) -> bool {

@@ -117,6 +117,14 @@ async fn a_single_store_is_found_in_its_drive_behind_a_link() {
     let holder = inside.layout.drives.iter().find(|drive| drive.path_hint.ends_with("/b"));
     assert_eq!(inside.metadata_drives, [holder.expect("a drive").id].into());
     close(inside).await;
+    let store = SingleStore::new(Arc::new(RealDisk), &place.path("meta"));
+    assert!(!store.is_gone() && !store.is_on_new_disk(&place.path("b")));
+    std::fs::create_dir(place.path("new")).expect("a new disk");
+    assert!(!store.is_on_new_disk(&place.path("new")));
+    std::fs::rename(place.path("b/meta"), place.path("new/meta")).expect("restored");
+    assert!(store.is_gone());
+    let restored = SingleStore::new(Arc::new(RealDisk), &place.path("new/meta"));
+    assert!(restored.is_on_new_disk(&place.path("new")));
 }
 
 #[tokio::test]
