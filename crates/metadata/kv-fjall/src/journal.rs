@@ -6,6 +6,9 @@
 //! synced before the next one begins, so only the last one can be torn: it is cut off. A whole batch
 //! behind a broken one is damage, and the store is not opened.
 //!
+//! One exception is a write that failed. It may have stored a part of its batch, and the library writes the batch again when
+//! it closes. Beginnings of one batch and then that whole batch were never acknowledged, so they are cut off together.
+//!
 //! A store with [`Durability::OnPersist`] writes no journal, but an earlier program may have left an unsynced one. That may
 //! break off anywhere behind its last sync, with whole batches behind the break: pages are written in any order. There the
 //! first broken batch ends the journal; the store's owner knows what was synced, and refuses a store that lacks it.
@@ -18,6 +21,7 @@
 //! bytes; then `03`, xxh3-64 of all items' bytes, `46 4a 4c 03`. Unwritten space is zero.
 
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use kv::KvError;
@@ -37,6 +41,8 @@ const START_LEN: usize = 1 + 4 + 8;
 const ITEM_HEAD_LEN: usize = 1 + 1 + 1 + 8 + 2 + 4 + 4;
 const END_LEN: usize = 1 + 8 + 4;
 const CHUNK_BYTES: usize = 1 << 20;
+/// The library repeats only what is in its buffer of 8 KiB, and only a few times.
+const FAILED_WRITES_MAX_BYTES: u64 = 64 << 10;
 const BLANK: [u8; 4096] = [0; 4096];
 
 /// The library's marker file; its content is checked by the library.
@@ -217,14 +223,37 @@ fn inspect(file: &dyn File) -> io::Result<Findings> {
             return Ok(findings);
         }
         // A stored value may look like a batch, but not like one that is newer than all before it.
-        if let Some((_, seqno)) = source.batch()?
+        if let Some((batch_len, seqno)) = source.batch()?
             && last_seqno.is_none_or(|last| seqno > last)
         {
-            findings.damaged = true;
-            return Ok(findings);
+            let batch = source.rest().get(..batch_len).unwrap_or_default();
+            if !are_failed_writes(file, valid_len..source.at, batch)? {
+                findings.damaged = true;
+                return Ok(findings);
+            }
+            // The search goes on, because a store writes no further batch after a failure.
+            last_seqno = Some(seqno);
         }
         source.skip(1);
     }
+}
+
+/// Whether `range` of the file consists only of beginnings of `batch`, one after the other.
+fn are_failed_writes(file: &dyn File, range: Range<u64>, batch: &[u8]) -> io::Result<bool> {
+    let len = range.end - range.start;
+    if len > FAILED_WRITES_MAX_BYTES {
+        return Ok(false);
+    }
+    let bytes = file.read_vec(len as usize, range.start, true)?;
+    // A beginning can end anywhere, so the next one can start at each byte up to `explained`.
+    let mut explained = 0;
+    let mut start = 0;
+    while start <= explained && explained < bytes.len() {
+        let equal = bytes.iter().skip(start).zip(batch).take_while(|(ours, its)| ours == its);
+        explained = explained.max(start + equal.count());
+        start += 1;
+    }
+    Ok(explained == bytes.len())
 }
 
 fn journals(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
@@ -429,6 +458,39 @@ mod tests {
             std::fs::write(dir.path().join("0.jnl"), &bytes).expect("writes");
             let refused = prepare(&RealDisk, dir.path(), Durability::EachBatch, 1);
             assert!(matches!(refused, Err(KvError::Corrupt(_))), "byte {at}: {refused:?}");
+        }
+    }
+
+    #[test]
+    fn a_failed_write_that_the_library_repeated_is_cut_off() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (bytes, ends) = written(dir.path());
+        let last = &bytes[ends[1]..ends[2]];
+        for lens in [&[1][..], &[7], &[START_LEN], &[5000], &[3, 900], &[900, 3], &[1, 1, 40]] {
+            let mut content = bytes[..ends[1]].to_vec();
+            lens.iter().for_each(|len| content.extend(&last[..*len]));
+            content.extend(last);
+            std::fs::write(dir.path().join("0.jnl"), content).expect("writes");
+            prepare(&RealDisk, dir.path(), Durability::EachBatch, 1).expect("cuts it off");
+            assert_eq!(count(dir.path()), 8, "{lens:?}");
+        }
+    }
+
+    #[test]
+    fn a_failed_write_explains_no_other_batch() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (bytes, ends) = written(dir.path());
+        let first = &bytes[..ends[0]];
+        let second = &bytes[ends[0]..ends[1]];
+        let third = &bytes[ends[1]..ends[2]];
+        for (what, pieces) in [
+            ("a later batch", [first, &second[..900], second, third]),
+            ("an earlier one", [first, &second[..900], &third[..900], third]),
+            ("a lost page", [first, &third[..900], &BLANK, third]),
+        ] {
+            std::fs::write(dir.path().join("0.jnl"), pieces.concat()).expect("writes");
+            let refused = prepare(&RealDisk, dir.path(), Durability::EachBatch, 1);
+            assert!(matches!(refused, Err(KvError::Corrupt(_))), "{what}: {refused:?}");
         }
     }
 
