@@ -11,7 +11,7 @@ use crate::cli::{self, Cli, Command};
 /// The settings that describe one store, rather than the machine. The environment's other variables apply to any store, as they
 /// predate `UNDERCROFT_DATA`.
 const STORE_VARIABLES: [&str; 2] = ["meta", "node"];
-const STORE_KEYS: [&str; 17] = [
+const STORE_KEYS: [&str; 18] = [
     "meta",
     "node",
     "metadata",
@@ -26,6 +26,7 @@ const STORE_KEYS: [&str; 17] = [
     "role",
     "join",
     "join-secret",
+    "peer",
     "ephemeral",
     "join-token",
     "setup",

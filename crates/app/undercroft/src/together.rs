@@ -51,6 +51,7 @@ pub(crate) async fn run(
             (config.s3_listen, config.tables_listen, config.admin_listen) = (None, None, None);
         }
         config.share_process(count);
+        config.peers.clone_from(&args.peer);
         config.node_ports.clone_from(&node_ports);
         config.metrics = Some(metrics.clone());
         configs.push(config);

@@ -94,6 +94,34 @@ fn a_gateway_proves_that_the_only_replica_is_an_old_copy() {
 }
 
 #[test]
+fn a_machine_whose_peers_have_all_left_returns_with_the_name_of_a_new_one() {
+    let first = Machine::first(Place::Here);
+    let mut first_server = first.start();
+    let gateway = first.invite_gateway(Place::Here);
+    gateway.start().stop();
+    let successor = first.invite(Place::Here);
+    let _server = successor.start();
+    successor.ask(&["node", "drain", &first.node()]);
+    await_condition("the first machine is removed", || {
+        successor.try_ask(&["node", "remove", &first.node()]).status.success()
+    });
+    first_server.kill9();
+
+    let member = successor.ask(&["node", "show", &successor.node()]);
+    let peer =
+        format!("--peer={}={}", successor.node(), member["urls"][0].as_str().expect("a URL"));
+    let introduced = gateway.launch.clone().arg(&peer).start().expect("it starts");
+    await_health(&introduced, |health| health["status"] == "healthy");
+    introduced.stop();
+    // It has stored its new peer.
+    gateway.start().stop();
+
+    let stranger = Machine::first(Place::Here);
+    let said = stranger.launch.arg(peer).start().expect_err("it founds no cluster").said;
+    assert!(said.contains("--peer is for a member"), "{said}");
+}
+
+#[test]
 fn a_drive_that_returns_without_its_replica_gets_a_new_one() {
     let fleet = impatient_fleet();
     let [drive, away] = ["drive", "away"].map(|name| fleet.machines[2].home.path().join(name));

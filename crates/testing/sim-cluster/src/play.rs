@@ -127,7 +127,10 @@ async fn play(site: &Rc<Site>) -> Checked {
 
     let worker_dice = dice.split();
     let story = suffer_and_recover(site, &clients, &weather, &operator, dice);
-    futures::try_join!(story, weather.hold_worker(worker_dice).map(Ok)).map(drop)
+    let story =
+        async { futures::try_join!(story, weather.hold_worker(worker_dice).map(Ok)).map(drop) };
+    let watch = operator.watch_stranded_machines();
+    select(story.boxed_local(), watch.boxed_local()).await.factor_first().0
 }
 
 async fn suffer_and_recover(

@@ -141,3 +141,13 @@ fn a_machine_whose_drives_were_all_replaced_can_restore_again() {
 fn a_session_that_opens_after_its_process_has_ended_does_not_stop_collection() {
     replay(61120);
 }
+
+#[test]
+fn a_journal_opens_after_a_failed_write_and_an_orderly_stop() {
+    replay(72302);
+}
+
+#[test]
+fn a_machine_returns_after_all_that_it_knew_have_left() {
+    replay(72309);
+}

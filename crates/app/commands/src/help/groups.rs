@@ -54,7 +54,7 @@ pub(super) const SETTINGS: &[(&str, &[&str])] = &[
             "compare-replicas",
         ],
     ),
-    ("Cluster", &["config", "node", "zone", "role", "join", "ephemeral"]),
+    ("Cluster", &["config", "node", "zone", "role", "join", "peer", "ephemeral"]),
     ("Console sign-in with OIDC", &["console-oidc"]),
     (
         "Listeners",

@@ -7,6 +7,7 @@ use std::time::Duration;
 use clap::Args;
 use commands::machine::MachineArgs;
 use commands::places::DEV_DIR;
+use host::node::IntroducedPeer;
 use net::NodeAddress;
 use settings::listen_address;
 use shards::StoreOptions;
@@ -72,6 +73,18 @@ pub(crate) struct ServeArgs {
         value_parser = secret
     )]
     pub(crate) join_secret: Option<Secret>,
+    /// Trust and call this member of the cluster at the start.
+    ///
+    /// Only a machine whose known peers have all left the cluster needs it, for one start. `node list` shows the ids and
+    /// the URLs.
+    #[arg(
+        long,
+        value_name = "ID=URL",
+        env = "UNDERCROFT_PEER",
+        value_delimiter = ',',
+        hide_short_help = true
+    )]
+    pub(crate) peer: Vec<IntroducedPeer>,
     /// Run as a gateway that keeps nothing, and leaves the cluster when it stops.
     ///
     /// It joins as a new node at each start, so it needs --join, --join-secret, and a scratch directory as --meta. The

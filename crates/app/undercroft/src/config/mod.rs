@@ -17,7 +17,7 @@ use host::limits::MachineLimits;
 use host::memory::MemoryBudget;
 use host::metadata::MetadataUrl;
 use host::metadata::Wishes;
-use host::node::{Named, Reach, everything};
+use host::node::{IntroducedPeer, Named, Reach, everything};
 use host::places::Mode;
 use host::secrets::{KEYS, KeyPair};
 use membership::nodes::Role;
@@ -71,6 +71,8 @@ pub(crate) struct ServerConfig {
     pub(crate) join: Vec<NodeAddress>,
     /// See [`ServeArgs::join_secret`].
     pub(crate) join_secret: Option<JoinSecret>,
+    /// See [`ServeArgs::peer`].
+    pub(crate) peers: Vec<IntroducedPeer>,
     /// What people said of this machine.
     pub(crate) named: Named,
     /// How data is cut, if the file says so.
@@ -198,6 +200,7 @@ impl ServerConfig {
         let secret = args.join_secret.map_or(Ok(None), |text| JoinSecret::parse(text.expose()))?;
         config.join = args.join;
         config.join_secret = secret;
+        config.peers = args.peer;
         if args.ephemeral {
             config.make_ephemeral()?;
         }
@@ -305,6 +308,7 @@ impl ServerConfig {
             reach: None,
             join: Vec::new(),
             join_secret: None,
+            peers: Vec::new(),
             named: Named { id: None, speaks: server.speaks },
             geometry: None,
             admin_token: server.admin_token,

@@ -108,6 +108,9 @@ async fn run_machine(
     let home = NodeFiles(files.clone());
     let node = Node::open(home, config.reach.take(), config.named, runtime.clone()).await?;
     check_identity(&config, node.as_deref())?;
+    if let Some(node) = &node {
+        node.introduce(&config.peers);
+    }
     early.check_ports(&config, has_role(node.as_ref(), Role::Gateway))?;
     let opener = Opener {
         mode: &config.mode,
@@ -221,6 +224,10 @@ fn check_identity(config: &ServerConfig, node: Option<&Node>) -> anyhow::Result<
             "machine {named} belongs to no cluster yet: {meta} does not say so. Make the cluster with undercroft init on \
              its first machine; on each other one, undercroft join with a token of it (undercroft token create)",
             named = named.get()
+        ),
+        (None, _) if !config.peers.is_empty() => bail!(
+            "--peer is for a member of a cluster, and {meta} does not say that this machine is one. Mount its drives. \
+             A new machine needs `undercroft join`, and no --peer"
         ),
         (None, _) if !config.has_drives() => bail!(
             "there is no --data, and {meta} does not say that this machine belongs to a cluster: only one that has \

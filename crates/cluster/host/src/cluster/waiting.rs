@@ -16,7 +16,7 @@ const ASK_AGAIN: Duration = Duration::from_secs(1);
 
 const STRANDED: &str = "the metadata does not answer yet; waiting for other machines, and none answers. Start them, \
      and mount missing drives. If all machines that this one knows have left the cluster, or if it runs on an image \
-     from before the others joined, replace it: see docs/operate/replace.md";
+     from before the others joined, start it with --peer ID=URL of a present member: see docs/operate/health.md";
 
 /// The majority may need a replica that was not there when the start began. Only a new start gives it all the checks that
 /// the others have passed.

@@ -107,6 +107,17 @@ impl Directory {
         known.change(|known| known.formerly_shut_out = nodes);
     }
 
+    /// Adds a node until the records are read, unless it was banned or removed. Returns whether it did.
+    pub(super) fn introduce(&self, node: NodeId, address: NodeAddress) -> bool {
+        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
+        if known.is_shut_out(node) {
+            return false;
+        }
+        known.change(|known| drop(known.recorded.insert(node, address)));
+        self.publish_members(&known);
+        true
+    }
+
     /// The nodes that the records have as banned or removed.
     pub(super) fn shut_out(&self) -> BTreeSet<NodeId> {
         self.known().shut_out.clone().unwrap_or_default()
@@ -336,6 +347,21 @@ mod tests {
     use runtime::SimClock;
 
     use super::*;
+
+    #[test]
+    fn an_introduction_admits_a_node_but_lifts_no_ban() {
+        let directory = Directory::new(Arc::new(SimClock::default()));
+        let [new, banned, unknown] = [1, 2, 3].map(NodeId::new);
+        let address: NodeAddress = "grpc://10.0.0.2:7400".parse().expect("is valid");
+        directory.set_formerly_shut_out([banned].into());
+        assert!(directory.introduce(new, address.clone()));
+        assert!(!directory.introduce(banned, address.clone()));
+        assert_eq!(directory.addresses(), BTreeMap::from([(new, address)]));
+        assert_eq!([new, banned, unknown].map(|node| directory.admits(node)), [true, false, false]);
+
+        directory.replace(BTreeMap::new(), Some([new].into()));
+        assert!(!directory.admits(new), "the records decide");
+    }
 
     #[test]
     fn a_node_that_joined_meanwhile_is_admitted_once_a_peer_hears_it() {

@@ -6,6 +6,7 @@ mod connectivity;
 mod departures;
 mod directory;
 mod files;
+mod introduction;
 mod joining;
 mod old_copy;
 mod peer_knowledge;
@@ -54,6 +55,7 @@ pub use certificate::{CERTIFICATE_ADVICE, certificate_fault, certificate_fault_a
 pub use connectivity::Connectivity;
 pub use departures::DepartedGateways;
 pub use files::{NodeFiles, Reach, everything};
+pub use introduction::{IntroducedPeer, InvalidPeer};
 pub use joining::{Invitations, OldDrives, become_node};
 pub(crate) use joining::{exchange, reply_to};
 pub use session_reaper::DeadSessionReaper;

@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::Operator;
+use super::snapshots::has_snapshots;
 use crate::Checked;
 use crate::http::Request;
 use crate::service::{self, NOTICE_TIME, ServiceDemand};
@@ -213,8 +214,8 @@ impl Operator<'_> {
         let site = self.site;
         match loss {
             PermittedLoss::Stopped(server, outage) => {
-                if self.has_snapshots(&server) && self.dice.happens(0.4) {
-                    self.roll_back_machine(&server, outage).await?;
+                if has_snapshots(&server) && self.dice.happens(0.4) {
+                    self.roll_back_machine(&server, outage).await;
                 } else {
                     self.snapshot_stopped(&server);
                     site.timeline.step(format_args!("{server} gets a snapshot, and starts"));

@@ -1,6 +1,7 @@
 //! An operator who knows only what the product says, follows the manual, and does at once whatever is permitted.
 
 mod growth;
+mod introductions;
 mod losses;
 mod replacements;
 mod restores;

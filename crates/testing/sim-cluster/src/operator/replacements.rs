@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use serde_json::Value;
 
+use super::snapshots::has_snapshots;
 use super::{Operator, Removal, has_problem};
 use crate::Checked;
 use crate::http::Request;
@@ -42,7 +43,10 @@ impl Operator<'_> {
                 server.discard_drive(site, drive);
                 return Ok(());
             }
-            (3 | 4, Some(snapshot)) => return self.roll_back_drive(drive, snapshot).await,
+            (3 | 4, Some(snapshot)) => {
+                self.roll_back_drive(drive, snapshot).await;
+                return Ok(());
+            }
             (5, _) if self.rotten_drive().is_none() => {
                 self.rot(drive);
                 scrubs = self.dice.happens(0.5);
@@ -133,8 +137,9 @@ impl Operator<'_> {
         let site = self.site;
         match self.dice.index(4) {
             0 if !server.is_gateway => return self.replace_machine(&server).await,
-            1 | 2 if self.has_snapshots(&server) => {
-                return self.roll_back_machine(&server, outage).await;
+            1 | 2 if has_snapshots(&server) => {
+                self.roll_back_machine(&server, outage).await;
+                return Ok(());
             }
             _ => {}
         }

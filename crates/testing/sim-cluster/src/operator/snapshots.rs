@@ -6,13 +6,12 @@ use std::time::Duration;
 use sim_linux::{DiskId, DiskImage};
 
 use super::Operator;
-use crate::Checked;
 use crate::site::{Drive, Outage, Server};
 
 /// The time in which a machine that has started on an old image meets the others.
 const MEETING_TIME: Duration = Duration::from_secs(10);
-/// A start that finds none of them says so after the deadline of its first read.
-const STRANDING_TIME: Duration = Duration::from_secs(25);
+/// A start that knows none of them says so after the deadline of its first read, and the operator then names one.
+const INTRODUCTION_TIME: Duration = Duration::from_secs(25);
 
 impl Operator<'_> {
     pub(super) async fn take_snapshots(&self) {
@@ -46,13 +45,8 @@ impl Operator<'_> {
         self.copy_disks(server, |disk| self.site.world.copy(disk));
     }
 
-    pub(super) fn has_snapshots(&self, server: &Server) -> bool {
-        // The operator replaces no gateway.
-        images_of(server).is_some() && (!server.is_gateway || self.knows_a_peer(server))
-    }
-
     /// Starts a machine that is off from its snapshots.
-    pub(super) async fn roll_back_machine(&self, server: &Rc<Server>, outage: Outage) -> Checked {
+    pub(super) async fn roll_back_machine(&self, server: &Rc<Server>, outage: Outage) {
         let site = self.site;
         let fate = match server.may_snapshot_lead_alone.get() {
             true => "a machine returns in a state in which it may lead alone",
@@ -66,11 +60,11 @@ impl Operator<'_> {
             site.timeline.count(fate);
             server.end_outage(site, outage);
         };
-        self.roll_back(server, self.needs_meeting(server), restore).await
+        self.roll_back(server, server.may_snapshot_lead_alone.get(), restore).await;
     }
 
     /// Plugs a drive in with the content of `image`.
-    pub(super) async fn roll_back_drive(&self, drive: &Drive, image: DiskImage) -> Checked {
+    pub(super) async fn roll_back_drive(&self, drive: &Drive, image: DiskImage) {
         const FATE: &str = "a drive returns in an earlier state";
         let site = self.site;
         let server = site.owner(drive);
@@ -83,17 +77,13 @@ impl Operator<'_> {
             site.timeline.count(FATE);
             drive.plug_in(site);
         };
-        self.roll_back(&server, is_whole_machine && self.needs_meeting(&server), restore).await
+        let needs_meeting = is_whole_machine && server.may_snapshot_lead_alone.get();
+        self.roll_back(&server, needs_meeting, restore).await;
     }
 
     /// A machine that may hold a majority of the metadata replicas must reach the others after `restore`, as
-    /// docs/operate/health.md demands. One that cannot find them is replaced.
-    async fn roll_back(
-        &self,
-        server: &Server,
-        needs_meeting: bool,
-        restore: impl FnOnce(),
-    ) -> Checked {
+    /// docs/operate/health.md demands.
+    async fn roll_back(&self, server: &Server, needs_meeting: bool, restore: impl FnOnce()) {
         let site = self.site;
         let calm = if needs_meeting { Some(self.weather.freeze_when_calm().await) } else { None };
         site.had_rollback.set(true);
@@ -101,48 +91,31 @@ impl Operator<'_> {
         restore();
         // The image names the machines that have left since.
         self.machine_removed_at.update(|removed_at| removed_at.map(|_| site.world.now()));
-        let is_stranded = needs_meeting && !self.await_meeting(server).await;
-        drop(calm);
-        // All its drives are mounted, so the last part of the advice applies.
-        if is_stranded && !server.is_gateway {
-            site.timeline.count("a machine returns, and knows none of the others");
-            self.replace_machine(server).await?;
+        if needs_meeting {
+            self.await_meeting(server).await;
         }
-        Ok(())
+        drop(calm);
     }
 
-    /// Returns `false` if the machine waits, and says that it knows none that could answer.
-    async fn await_meeting(&self, server: &Server) -> bool {
+    async fn await_meeting(&self, server: &Server) {
         let site = self.site;
         let began = site.world.now();
         site.sleep(MEETING_TIME).await;
-        while !server.is_ready(site).await && site.world.now() < began + STRANDING_TIME {
-            if server.stranded_at.get().is_some_and(|at| at > began) {
-                return false;
-            }
+        while !server.is_ready(site).await && site.world.now() < began + INTRODUCTION_TIME {
             site.sleep(Duration::from_secs(1)).await;
         }
-        true
-    }
-
-    fn needs_meeting(&self, server: &Server) -> bool {
-        server.may_snapshot_lead_alone.get() || !self.knows_a_peer(server)
-    }
-
-    /// Whether a machine from the time of the snapshot of `server` can still answer it.
-    fn knows_a_peer(&self, server: &Server) -> bool {
-        let former = server.snapshot_peers.borrow();
-        server.peers(self.site).iter().any(|it| former.contains(&it.machine))
     }
 
     fn copy_disks(&self, server: &Server, image_of: impl Fn(DiskId) -> DiskImage) {
-        let machines = self.site.servers().into_iter().map(|it| it.machine);
-        server.snapshot_peers.replace(machines.filter(|it| *it != server.machine).collect());
         server.root_snapshot.replace(Some(image_of(server.root)));
         for drive in server.drives() {
             drive.snapshot.replace(Some(image_of(drive.disk())));
         }
     }
+}
+
+pub(super) fn has_snapshots(server: &Server) -> bool {
+    images_of(server).is_some()
 }
 
 /// `None` if a disk of the machine has no snapshot.

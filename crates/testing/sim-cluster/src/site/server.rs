@@ -42,12 +42,14 @@ pub(crate) struct Server {
     pub(crate) root_snapshot: RefCell<Option<DiskImage>>,
     /// Whether the machine may have held a majority of the metadata replicas at its snapshot.
     pub(crate) may_snapshot_lead_alone: Cell<bool>,
-    /// The other machines that were in service at its snapshot.
-    pub(crate) snapshot_peers: RefCell<Vec<MachineId>>,
     /// The last words of its last server, if that has ended with an error.
     refusal: RefCell<Option<String>>,
-    /// When its start last said that no machine answers, and knew none that could.
-    pub(crate) stranded_at: Cell<Option<Duration>>,
+    /// Set when its start says that no machine answers, and knows none that could.
+    pub(crate) is_stranded: Cell<bool>,
+    /// The value of `--peer`.
+    pub(crate) introduced_peer: RefCell<Option<String>>,
+    /// The id in the log of its last start.
+    node_id: RefCell<Option<String>>,
     pub(crate) zone: Option<usize>,
     pub(crate) is_gateway: bool,
     runs_former_release: Cell<bool>,
@@ -103,9 +105,10 @@ impl Site {
             root,
             root_snapshot: RefCell::default(),
             may_snapshot_lead_alone: Cell::new(true),
-            snapshot_peers: RefCell::default(),
             refusal: RefCell::default(),
-            stranded_at: Cell::default(),
+            is_stranded: Cell::new(false),
+            introduced_peer: RefCell::default(),
+            node_id: RefCell::default(),
             zone: index.checked_rem(self.plan.zones),
             is_gateway: drives == 0,
             runs_former_release: Cell::new(false),
@@ -242,6 +245,11 @@ impl Server {
         } else if site.plan.has_small_limits {
             arguments.push("--small-limits".to_owned());
         }
+        // A machine that may have lost its identity refuses `--peer`.
+        let is_member = !self.drives().iter().any(is_empty);
+        if is_member && !self.runs_former_program(site) {
+            arguments.extend(self.introduced_peer.borrow().iter().map(|it| format!("--peer={it}")));
+        }
         // The first machines form the cluster by themselves. Later ones run `join`.
         let founders = 0..site.plan.drives.len();
         if founders.contains(&self.index) && site.plan.transport.is_some() {
@@ -365,7 +373,10 @@ impl Server {
                 site.report(Finding::new("no last safeguard is needed", format!("{self}: {line}")));
             }
             if line.contains("and none answers") && !self.names_a_peer(site, &line) {
-                self.stranded_at.set(Some(site.world.now()));
+                self.is_stranded.set(true);
+            }
+            if let Some((_, fields)) = line.split_once("reached by other nodes node=") {
+                self.node_id.replace(fields.split(' ').next().map(str::to_owned));
             }
             last_line = line;
         }
@@ -387,6 +398,11 @@ impl Server {
         let mut peers = site.servers();
         peers.retain(|it| it.index != self.index && it.has_power());
         peers
+    }
+
+    /// The value of `--peer` that names this machine, once it has started.
+    pub(crate) fn as_peer(&self, site: &Site) -> Option<String> {
+        Some(format!("{}={}", self.node_id.borrow().as_ref()?, self.node_url(site)?))
     }
 
     /// Whether a line of the log has one of [`Self::peers`] among the machines that this one knows.
