@@ -75,8 +75,7 @@ pub(crate) struct ServeArgs {
     pub(crate) join_secret: Option<Secret>,
     /// Trust and call this member of the cluster at the start.
     ///
-    /// Only a machine whose known peers have all left the cluster needs it, for one start. `node list` shows the ids and
-    /// the URLs.
+    /// Only a machine that knows none of the running ones needs it, for one start. `node list` shows the ids and the URLs.
     #[arg(
         long,
         value_name = "ID=URL",

@@ -227,7 +227,7 @@ fn check_identity(config: &ServerConfig, node: Option<&Node>) -> anyhow::Result<
         ),
         (None, _) if !config.peers.is_empty() => bail!(
             "--peer is for a member of a cluster, and {meta} does not say that this machine is one. Mount its drives. \
-             A new machine needs `undercroft join`, and no --peer"
+             A new machine must join first: see `undercroft join --help`"
         ),
         (None, _) if !config.has_drives() => bail!(
             "there is no --data, and {meta} does not say that this machine belongs to a cluster: only one that has \

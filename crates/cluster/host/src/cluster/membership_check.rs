@@ -46,7 +46,7 @@ impl Opener<'_> {
             return Err(Refusal::ShutOut { id });
         }
         let refused = (refusing > 0).then(|| {
-            format!("{refusing} of {peers} machines refuse node {id}: it may have been removed or banned")
+            format!("{refusing} of {peers} machines refuse node {id}: it may have been removed or banned. `undercroft node list` shows that on a running machine")
         });
         Ok(refused.or(certificate_trouble))
     }

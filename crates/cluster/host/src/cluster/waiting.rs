@@ -14,9 +14,9 @@ use crate::node::Node;
 /// The pause between two probes of the metadata.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 
-const STRANDED: &str = "the metadata does not answer yet; waiting for other machines, and none answers. Start them, \
-     and mount missing drives. If all machines that this one knows have left the cluster, or if it runs on an image \
-     from before the others joined, start it with --peer ID=URL of a present member: see docs/operate/health.md";
+const WAITING: &str = "the metadata does not answer yet; waiting for other machines. Start them, and mount missing \
+     drives. If this machine knows none on which the cluster runs now, start it with --peer ID=URL of one, as \
+     `undercroft node list` shows it there: see docs/operate/health.md";
 
 /// The majority may need a replica that was not there when the start began. Only a new start gives it all the checks that
 /// the others have passed.
@@ -43,14 +43,9 @@ impl Opener<'_> {
                 return Err(ReplicaAppeared(drive).into());
             }
             let why = self.check_admitted(&mut refusals).await?.unwrap_or(why);
-            if node.hears_anybody() {
-                tracing::warn!(why, "the metadata does not answer yet; waiting for other machines");
-            } else {
-                let mut peers = node.machines();
-                peers.retain(|id, _| Some(*id) != node.id());
-                let known = Vec::from_iter(peers.into_values()).join(", ");
-                tracing::warn!(why, known, "{STRANDED}");
-            }
+            let peers = node.machines().into_iter().filter(|(id, _)| Some(*id) != node.id());
+            let known = Vec::from_iter(peers.map(|(id, url)| format!("{id}={url}"))).join(", ");
+            tracing::warn!(why, any_answers = node.hears_anybody(), known, "{WAITING}");
             node.catch_up_with_peers().await;
             self.runtime.clock.sleep(ASK_AGAIN).await;
         }

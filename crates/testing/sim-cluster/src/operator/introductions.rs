@@ -26,7 +26,7 @@ impl Operator<'_> {
         let site = self.site;
         let peers = server.peers(site);
         // The log repeats its advice if no peer runs now.
-        let running = peers.iter().filter(|peer| peer.is_running());
+        let running = peers.iter().filter(|peer| peer.is_running() && !peer.is_waiting.get());
         let Some(peer) = running.filter_map(|peer| peer.as_peer(site)).next_back() else { return };
         site.timeline.step(format_args!("{server} knows no peer, and gets --peer={peer}"));
         site.timeline.count("a machine knows none of the others");

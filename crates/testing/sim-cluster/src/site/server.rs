@@ -44,8 +44,10 @@ pub(crate) struct Server {
     pub(crate) may_snapshot_lead_alone: Cell<bool>,
     /// The last words of its last server, if that has ended with an error.
     refusal: RefCell<Option<String>>,
-    /// Set when its start says that no machine answers, and knows none that could.
+    /// Set when its start waits for the metadata, and knows no machine that could give it.
     pub(crate) is_stranded: Cell<bool>,
+    /// Whether its last start has said that it waits for the metadata, and has not got it since.
+    pub(crate) is_waiting: Cell<bool>,
     /// The value of `--peer`.
     pub(crate) introduced_peer: RefCell<Option<String>>,
     /// The id in the log of its last start.
@@ -107,6 +109,7 @@ impl Site {
             may_snapshot_lead_alone: Cell::new(true),
             refusal: RefCell::default(),
             is_stranded: Cell::new(false),
+            is_waiting: Cell::new(false),
             introduced_peer: RefCell::default(),
             node_id: RefCell::default(),
             zone: index.checked_rem(self.plan.zones),
@@ -246,7 +249,8 @@ impl Server {
             arguments.push("--small-limits".to_owned());
         }
         // A machine that may have lost its identity refuses `--peer`.
-        let is_member = !self.drives().iter().any(is_empty);
+        let is_member =
+            site.plan.has_own_meta || self.is_gateway || !self.drives().iter().all(is_empty);
         if is_member && !self.runs_former_program(site) {
             arguments.extend(self.introduced_peer.borrow().iter().map(|it| format!("--peer={it}")));
         }
@@ -355,6 +359,18 @@ impl Server {
         self.start(&site);
     }
 
+    fn follow_start(&self, site: &Site, line: &str) {
+        if let Some((_, fields)) = line.split_once("reached by other nodes node=") {
+            self.node_id.replace(fields.split(' ').next().map(str::to_owned));
+            self.is_waiting.set(false);
+        } else if line.contains("cluster open") {
+            self.is_waiting.set(false);
+        } else if line.contains("start it with --peer") {
+            self.is_waiting.set(true);
+            self.is_stranded.set(!self.names_a_peer(site, line));
+        }
+    }
+
     /// Reads the standard error of a process to its end, and reports a crash. Returns the last line too.
     async fn follow(
         &self,
@@ -372,12 +388,7 @@ impl Server {
             if BROKEN_INVARIANTS.iter().any(|sign| line.contains(sign)) {
                 site.report(Finding::new("no last safeguard is needed", format!("{self}: {line}")));
             }
-            if line.contains("and none answers") && !self.names_a_peer(site, &line) {
-                self.is_stranded.set(true);
-            }
-            if let Some((_, fields)) = line.split_once("reached by other nodes node=") {
-                self.node_id.replace(fields.split(' ').next().map(str::to_owned));
-            }
+            self.follow_start(site, &line);
             last_line = line;
         }
         let exit = site.world.wait(process).await;
@@ -405,10 +416,11 @@ impl Server {
         Some(format!("{}={}", self.node_id.borrow().as_ref()?, self.node_url(site)?))
     }
 
-    /// Whether a line of the log has one of [`Self::peers`] among the machines that this one knows.
+    /// Whether a line of the log has one of [`Self::peers`] that does not wait itself among the known machines.
     fn names_a_peer(&self, site: &Site, line: &str) -> bool {
         let (_, known) = line.rsplit_once("known=").expect("the line lists the known machines");
-        self.peers(site).iter().filter_map(|it| it.node_url(site)).any(|url| known.contains(&url))
+        let helpful = self.peers(site).into_iter().filter(|it| !it.is_waiting.get());
+        helpful.filter_map(|it| it.node_url(site)).any(|url| known.contains(&url))
     }
 
     /// Runs `undercroft` with the words of `line`.
