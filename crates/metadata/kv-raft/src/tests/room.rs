@@ -90,3 +90,22 @@ async fn commits_are_refused_while_the_worst_disk_of_a_majority_is_full() {
     agree(&store, 3).await;
     close(&store).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_replica_knows_of_its_full_disk_as_soon_as_it_is_open() {
+    let mut bed = Bed::with_room(1, ROOM);
+    bed.options.reserve_bytes = RESERVE;
+    let store = bed.create().await;
+    close(&store).await;
+    fill(&bed.disks[0], RESERVE / 2);
+    let setup = &store.shared.setup;
+    let place = bed.place(0);
+    let crate::identity::Found::Replica(identity) = setup.found_at(place) else {
+        panic!("the replica is gone");
+    };
+    let opened = crate::replica::Replica::open(setup, place, &identity).await;
+    let Ok(replica) = opened else { panic!("it does not open") };
+    assert!(replica.running().room.is_some_and(|room| room < RESERVE));
+    assert!(replica.trouble().is_some_and(|why| why.contains("nearly full")));
+    replica.stop().await;
+}
