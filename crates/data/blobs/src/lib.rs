@@ -24,6 +24,7 @@ mod spans;
 mod states;
 mod task;
 mod topology;
+mod under_way;
 mod void;
 mod window;
 mod writers;
@@ -55,6 +56,7 @@ pub use read::ReadBase;
 pub use rebuild::{Made, Rebuild};
 pub use task::prefetch;
 pub use topology::{Topology, default_geometry};
+pub use under_way::{ListedWrite, WritePlaces};
 pub use void::{VoidCopy, VoidQueue};
 
 use crate::digest::Hasher;
@@ -63,6 +65,7 @@ use cutter::{Allowance, BodyInput, Cutter};
 use distance::OwnZone;
 use drives::Drives;
 use latency::Latency;
+use under_way::WriteList;
 use writers::{What, Writers, Written};
 
 /// How long the removal of garbage may hold a request up.
@@ -153,6 +156,7 @@ struct Inner {
     latency: Latency,
     own_zone: OwnZone,
     void: Arc<VoidQueue>,
+    under_way: Arc<Mutex<WriteList>>,
     codecs: Mutex<HashMap<(Geometry, Matrix), Codec>>,
 }
 
@@ -184,6 +188,7 @@ impl BlobStore {
             latency: Latency::default(),
             own_zone: OwnZone::default(),
             void: Arc::default(),
+            under_way: Arc::default(),
             codecs: Mutex::default(),
         };
         Self { inner: Arc::new(inner) }
@@ -282,13 +287,16 @@ impl BlobStore {
             return Ok(blob);
         }
         // Also when this future is dropped.
-        let copies = blob.copies.iter().map(|copy| copy.void(id)).collect();
-        let mut left = Left { queue: inner.void.clone(), copies };
+        let mut left = Left { queue: inner.void.clone(), copies: blob.void_copies() };
         // The second write needs the memory that the digests may still hold.
         digests.settle().await;
         let narrower = self.write_narrower(&blob, home, failed).await;
-        left.copies.clear();
+        // The caller does not have the new blob yet, so a drop during the removal of the first must make it void.
+        let new = narrower.as_ref().ok();
+        let _listed = new.map(|new| self.list_uncommitted(new));
+        left.copies = new.map(StoredBlob::void_copies).unwrap_or_default();
         self.discard(&blob).await;
+        left.copies.clear();
         narrower
     }
 
@@ -444,6 +452,12 @@ struct Left {
 impl Drop for Left {
     fn drop(&mut self) {
         self.queue.add(self.copies.drain(..));
+    }
+}
+
+impl StoredBlob {
+    fn void_copies(&self) -> Vec<VoidCopy> {
+        self.copies.iter().map(|copy| copy.void(self.id)).collect()
     }
 }
 

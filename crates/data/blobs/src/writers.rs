@@ -17,6 +17,7 @@ use super::drives::Choice;
 use super::{BlobSpec, Inner, ShardCopy, VoidCopy};
 use crate::error::StoreError;
 use crate::spans::ShardWrite;
+use crate::under_way::ListedWrite;
 
 /// No step takes longer than this, however few shards have taken it.
 const STEP_MAX: Duration = Duration::from_secs(60);
@@ -54,6 +55,7 @@ pub(crate) struct Writers<'a> {
     any_full: bool,
     /// Copies that may be durable, until it is settled which of them count.
     begun: Vec<VoidCopy>,
+    listed: ListedWrite,
 }
 
 struct Shard {
@@ -103,6 +105,7 @@ impl<'a> Writers<'a> {
         choice: Choice,
         failed: &mut HashSet<DriveId>,
     ) -> Result<Self, StoreError> {
+        let drives = choice.drives.iter().copied().collect();
         let mut writers = Self {
             store,
             what,
@@ -112,6 +115,7 @@ impl<'a> Writers<'a> {
             fed: 0,
             any_full: false,
             begun: Vec::new(),
+            listed: ListedWrite::new(&store.under_way, choice.geometry, drives),
             choice,
         };
         writers.shards = (0..)
@@ -285,6 +289,7 @@ impl<'a> Writers<'a> {
         }
         let drive = self.store.drives.replacement(&self.choice, &self.failed, used)?;
         used.insert(drive);
+        self.listed.add_drive(drive);
         Some(self.new_shard(shard.id.index, drive))
     }
 
@@ -301,6 +306,7 @@ impl<'a> Writers<'a> {
         }
         self.any_full |= matches!(cause, ShardError::Full { .. });
         self.failed.insert(drive);
+        self.listed.remove_drive(drive);
         self.store.drives.forget();
     }
 

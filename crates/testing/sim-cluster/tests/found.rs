@@ -151,3 +151,23 @@ fn a_journal_opens_after_a_failed_write_and_an_orderly_stop() {
 fn a_machine_returns_after_all_that_it_knew_have_left() {
     replay(72309);
 }
+
+#[test]
+fn a_permitted_stop_spares_an_upload_that_has_lost_a_shard() {
+    replay(73005);
+}
+
+#[test]
+fn a_cancelled_write_for_fewer_drives_returns_its_space() {
+    replay(73080);
+}
+
+#[test]
+fn a_replica_that_reopens_on_a_full_disk_permits_no_stop() {
+    replay(73087);
+}
+
+#[test]
+fn a_machine_that_an_upload_needs_does_not_stop_during_another_outage() {
+    replay(73090);
+}

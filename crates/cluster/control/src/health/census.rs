@@ -103,7 +103,9 @@ impl CensusState {
     pub(super) fn judge(&mut self, view: &ClusterView, now: Duration) -> (RedundancyReport, bool) {
         self.observe(view);
         let PassConditions { epoch, is_adopting, domains, outage } = &view.conditions;
+        let processes = view.recent.iter().chain(view.gateways.values()).flatten();
         let mut report = RedundancyReport {
+            under_way: processes.flat_map(RecentShards::under_way).collect(),
             domains: domains.clone(),
             lost: view.lost.clone(),
             unverified: view.unverified.clone(),
@@ -320,6 +322,25 @@ mod tests {
             let (report, _) = state.judge(&view, NOW);
             assert_eq!((report.under_replicated, report.tolerance().drives), (1, 0));
         }
+    }
+
+    #[test]
+    fn a_write_that_has_lost_a_shard_counts_while_it_is_under_way() {
+        let spread = r#"{"needed":2,"shards":2,"per_machine":1,"per_zone":1}"#;
+        let on = serde_json::to_string(&drives(1..=2)).expect("is JSON");
+        let text = format!(
+            r#"{{"since":0,"changed":0,"damaged":0,"placed":[],"under_way":[[{spread},{on}]]}}"#
+        );
+        let writing: RecentShards = serde_json::from_str(&text).expect("is a report");
+        let (mut state, mut view) = counted();
+        let mut tolerated = |view: &ClusterView| state.judge(view, NOW).0.tolerance().drives;
+        view.recent = vec![Some(writing.clone())];
+        assert_eq!(tolerated(&view), 0);
+        view.recent.clear();
+        view.gateways = [(NodeId::new(9), Some(writing))].into();
+        assert_eq!(tolerated(&view), 0);
+        view.gateways = gateway(0, 0);
+        assert_eq!(tolerated(&view), 1);
     }
 
     #[test]

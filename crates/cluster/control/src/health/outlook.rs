@@ -32,6 +32,7 @@ pub(super) enum Need {
     Census,
     StoredObjects,
     NewObjects,
+    RunningUploads,
     /// The objects also do without the drives that are suspect or unverified.
     VerifiedShards,
     WritableDrives,
@@ -55,6 +56,9 @@ impl Need {
             Self::Census => COUNTING,
             Self::StoredObjects => "some objects would have too few shards to be read",
             Self::NewObjects => "objects that are written now would have too few shards to be read",
+            Self::RunningUploads => {
+                "an upload that is under way would have too few shards to be read"
+            }
             Self::VerifiedShards => {
                 "some objects would depend on drives that are suspect or not verified yet"
             }
@@ -261,7 +265,8 @@ impl Report {
         let known_lost = &(&data.lost - &data.unverified) | lacking;
         let stored = data.groups.iter().map(|group| (Need::StoredObjects, group));
         let new = data.new_groups().map(|group| (Need::NewObjects, group));
-        for (need, group) in stored.chain(new) {
+        let running = data.under_way.iter().map(|group| (Need::RunningUploads, group));
+        for (need, group) in stored.chain(new).chain(running) {
             match margin(group, &lost) {
                 None if margin(group, &known_lost).is_some() => {
                     outlook.limit(Need::VerifiedShards, None);
@@ -366,6 +371,17 @@ mod tests {
 
     fn reasons(report: &Report, node: u64) -> String {
         report.reasons_not_to_stop(Some(NodeId::new(node))).join("; ")
+    }
+
+    #[test]
+    fn an_upload_that_has_lost_a_shard_keeps_the_machines_that_it_needs() {
+        let mut report = cluster(3, 2);
+        assert_eq!(reasons(&report, 1), "");
+        report.redundancy.under_way = vec![report.redundancy.domains.group(2, drives([1, 2, 3]))];
+        assert!(reasons(&report, 1).contains("an upload that is under way"));
+        assert_eq!(reasons(&report, 2), "");
+        assert_eq!(told(&report)[1], 0, "no machine may be lost");
+        assert!(!report.outlook(&Loss::default()).is_broken() && readiness(&report).takes_writes);
     }
 
     #[test]

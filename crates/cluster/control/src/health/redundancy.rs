@@ -27,6 +27,8 @@ pub struct RedundancyReport {
     pub unverified: BTreeSet<DriveId>,
     /// Groups that cover all stored blobs.
     pub groups: Vec<ShardGroup>,
+    /// Groups that cover the blobs that are being written or committed.
+    pub under_way: Vec<ShardGroup>,
     /// The places of blobs that are written now.
     pub forecast: Vec<ClassForecast>,
     /// Blobs that wait for repair or lack a shard.
@@ -71,7 +73,7 @@ impl RedundancyReport {
     }
 
     fn all_groups(&self) -> impl Iterator<Item = &ShardGroup> {
-        self.groups.iter().chain(self.new_groups())
+        self.groups.iter().chain(&self.under_way).chain(self.new_groups())
     }
 
     pub(super) fn refuses_writes(&self) -> bool {

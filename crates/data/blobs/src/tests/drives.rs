@@ -29,6 +29,7 @@ pub(super) struct Faults {
     pub(super) fail_at_commit: bool,
     pub(super) hang_at_write: Option<usize>,
     pub(super) hang_at_commit: bool,
+    pub(super) hang_at_delete: bool,
     /// Answers a read in a later poll, as a disk or another machine does.
     pub(super) wait_at_read: bool,
     /// How long a read and a probe take.
@@ -221,7 +222,9 @@ impl ShardTransport for TestDrives {
     }
 
     async fn delete(&self, drive: DriveId, id: ShardId) -> Result<bool, ShardError> {
-        self.faults(drive)?;
+        if self.faults(drive)?.hang_at_delete {
+            return std::future::pending().await;
+        }
         let mut drives = self.drives.lock();
         Ok(drives.get_mut(&drive).is_some_and(|drive| drive.shards.remove(&id).is_some()))
     }

@@ -325,3 +325,29 @@ async fn batches_grow_with_memory_and_frames_lie_in_phase_with_their_files() {
         assert_eq!(sizes, expected);
     }
 }
+
+#[tokio::test]
+async fn a_write_that_is_dropped_after_its_narrower_copy_leaves_only_void_shards() {
+    let bench = Bench::new("3+2", 5);
+    bench.set_all(&Faults { hang_at_delete: true, ..Faults::default() });
+    for number in 0..2 {
+        bench.drives.set(drive(number), Faults { fail_at_commit: true, ..Faults::default() });
+    }
+    let bytes = pattern(3_000_000);
+    let has_both = async {
+        // Three shards of each blob, and then the removal of the first hangs.
+        while bench.drives.shards() < 6 {
+            tokio::task::yield_now().await;
+        }
+        tokio::task::yield_now().await;
+    };
+    tokio::select! {
+        biased;
+        written = bench.write(&bytes) => panic!("the removal did not hang: {written:?}"),
+        () = has_both => {}
+    }
+    assert_eq!(bench.store.writes_under_way(), []);
+    bench.set_all(&Faults::default());
+    bench.store.inner.remove(bench.store.void().take(usize::MAX)).await;
+    assert_eq!(bench.drives.shards(), 0);
+}

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use blobs::{Held, StoredBlob};
+use blobs::{Held, ListedWrite, StoredBlob};
 use bytes::Bytes;
 use object_records::Home;
 use parking_lot::Mutex;
@@ -46,6 +46,7 @@ pub(crate) struct Pending {
     pub(crate) home: Home,
     /// Start of its write, on the monotonic clock.
     began: Duration,
+    _listed: ListedWrite,
 }
 
 #[derive(Clone, Copy)]
@@ -58,7 +59,8 @@ enum Stage {
 impl Pending {
     /// Held.
     pub(crate) fn new(blob: StoredBlob, engine: Engine, home: Home, began: Duration) -> Self {
-        Self { blob, engine, stage: Stage::Held, home, began }
+        let listed = engine.inner.blobs.list_uncommitted(&blob);
+        Self { blob, engine, stage: Stage::Held, home, began, _listed: listed }
     }
 
     /// The blob.

@@ -23,6 +23,9 @@ pub struct RecentShards {
     pub damaged: Revision,
     /// The last commit that put a shard of each spread on each drive.
     placed: Vec<(ShardSpread, BTreeMap<DriveId, Revision>)>,
+    /// The drives of the blobs that are not committed yet, by spread.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    under_way: Vec<(ShardSpread, BTreeSet<DriveId>)>,
 }
 
 impl RecentShards {
@@ -33,6 +36,11 @@ impl RecentShards {
             let drives: BTreeSet<_> = later.map(|(drive, _)| *drive).collect();
             (!drives.is_empty()).then_some(ShardGroup { spread: *spread, drives })
         })
+    }
+
+    /// Groups that cover every blob that the process was still writing or committing.
+    pub fn under_way(&self) -> impl Iterator<Item = ShardGroup> {
+        self.under_way.iter().cloned().map(|(spread, drives)| ShardGroup { spread, drives })
     }
 
     /// Adds the commits of another process. [`Self::since`] stays.
@@ -75,9 +83,21 @@ impl ShardJournal {
 }
 
 impl Engine {
-    /// The summary of this process's commits.
+    /// The summary of this process's commits, and of its writes that are under way.
     pub fn recent_shards(&self) -> RecentShards {
-        self.inner.journal.lock().recent.clone()
+        // A write leaves the list after its commit has entered the journal, so this order misses none.
+        let writes = self.inner.blobs.writes_under_way();
+        let recent = self.inner.journal.lock().recent.clone();
+        if writes.is_empty() {
+            return recent;
+        }
+        let domains = DriveDomains::of(&self.topology().layout);
+        let mut by_spread: BTreeMap<ShardSpread, BTreeSet<DriveId>> = BTreeMap::new();
+        for write in writes {
+            let group = domains.group(write.needed, write.drives);
+            by_spread.entry(group.spread).or_default().extend(group.drives);
+        }
+        RecentShards { under_way: by_spread.into_iter().collect(), ..recent }
     }
 
     /// Adds a committed batch to the summary.

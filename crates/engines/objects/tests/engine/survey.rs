@@ -1,6 +1,7 @@
 //! The facts behind health: live blobs, their objects, and recent commits.
 
-use objects::{DriveOutage, ObjectCount};
+use futures::{StreamExt as _, stream};
+use objects::{DriveOutage, ObjectCount, PutRequest};
 use placement::DriveDomains;
 use types::DriveId;
 
@@ -58,4 +59,42 @@ async fn a_process_reports_the_shards_that_it_placed_after_a_revision() {
     let (blobs, _) = world.engine.live_blobs(None).await.expect("a page");
     assert_eq!(recent.after(census).collect::<Vec<_>>(), [blobs[1].group(&domains)]);
     assert!(recent.damaged > census && blobs[1].has_task && !blobs[0].has_task);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_process_reports_a_write_from_its_start_to_its_commit_without_its_lost_shards() {
+    const MIB: usize = 1 << 20;
+    let world = World::new().await;
+    let under_way = || Vec::from_iter(world.engine.recent_shards().under_way());
+    let content = bytes(16 * MIB, 1);
+    // A shard that fails after the first megabytes is not replaced. The last pause is before the end of the body.
+    let (pause, mut pauses) = tokio::sync::mpsc::unbounded_channel();
+    let pieces = [&content[..8 * MIB], &content[8 * MIB..], &[]].map(body);
+    let paused = stream::iter(pieces).then(move |piece| {
+        let (resume, resumed) = tokio::sync::oneshot::channel::<()>();
+        pause.send(resume).expect("a receiver");
+        async move {
+            resumed.await.expect("a sender");
+            piece
+        }
+    });
+    let put =
+        world.try_put("a", PutRequest { body: Box::pin(paused.flatten()), ..request(&content) });
+    let watch = async {
+        pauses.recv().await.expect("the start").send(()).expect("it waits");
+        let middle = pauses.recv().await.expect("the middle");
+        let [whole] = under_way().try_into().expect("one write");
+        let lost = *whole.drives.first().expect("a drive");
+        let away = world.carrier.detach(lost);
+        middle.send(()).expect("it waits");
+        let end = pauses.recv().await.expect("the end");
+        let [late] = under_way().try_into().expect("one write");
+        end.send(()).expect("it waits");
+        (late, away)
+    };
+    let (put, (late, _away)) = tokio::join!(put, watch);
+    put.expect("a write quorum is left");
+    let (blobs, _) = world.engine.live_blobs(None).await.expect("a page");
+    assert_eq!(late, blobs[0].group(&DriveDomains::of(&world.layout)));
+    assert!(blobs[0].has_task && under_way().is_empty());
 }
