@@ -377,6 +377,7 @@ impl Replica {
         let committed_at_open = committed_in(&log, &handle);
         // Without this figure, a replica that reopens on a full disk would count for the quorum until its first look.
         let space = off_the_runtime(|| place.disk.space(&place.dir).ok());
+        let spare = handle.spare_bytes();
         Ok(Arc::new(Self {
             id,
             place: place.clone(),
@@ -389,8 +390,8 @@ impl Replica {
             clock: setup.runtime.clock.clone(),
             disk_bytes: Mutex::new(None),
             lock: Mutex::new(Some(lock.into())),
-            seen: Mutex::new(Seen { space, ..Seen::default() }),
-            needed: AtomicU64::new(0),
+            seen: Mutex::new(Seen { space, spare, ..Seen::default() }),
+            needed: AtomicU64::new(spare),
             reserve_bytes: setup.options.reserve_bytes,
             reclaimer: Reclaimer::new(setup.runtime.clock.clone()),
             stalled: AtomicBool::new(false),
