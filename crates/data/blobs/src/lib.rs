@@ -40,7 +40,7 @@ use bytes::Bytes;
 use erasure::{BlobShape, Codec, Geometry, Matrix};
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use futures::{Stream, StreamExt as _, TryFutureExt};
+use futures::{Stream, StreamExt as _};
 use keys::frames::FrameCipher;
 use net::{ShardId, ShardTransport};
 use parking_lot::Mutex;
@@ -56,7 +56,7 @@ pub use read::ReadBase;
 pub use rebuild::{Made, Rebuild};
 pub use task::prefetch;
 pub use topology::{Topology, default_geometry};
-pub use under_way::{ListedWrite, WritePlaces};
+pub use under_way::{ListedBlob, ListedWrite, WritePlaces};
 pub use void::{VoidCopy, VoidQueue};
 
 use crate::digest::Hasher;
@@ -241,10 +241,11 @@ impl BlobStore {
         body: &mut BodyStream,
         digests: &mut Hasher,
     ) -> Result<StoredBlob, StoreError> {
-        self.write_sealed(home, asked, len, body, digests, None).await
+        Ok(self.write_sealed(home, asked, len, body, digests, None).await?.blob)
     }
 
     /// As [`Self::write`], and seals the bytes if there is a `cipher`. `len` and `digests` are those of the plaintext.
+    /// The blob stays among [`Self::writes_under_way`], as one must that is to get a record.
     pub async fn write_sealed(
         &self,
         home: BucketId,
@@ -253,7 +254,7 @@ impl BlobStore {
         body: &mut BodyStream,
         digests: &mut Hasher,
         cipher: Option<&FrameCipher>,
-    ) -> Result<StoredBlob, StoreError> {
+    ) -> Result<ListedBlob, StoreError> {
         let len = cipher.map_or(len, FrameCipher::sealed_len);
         let what = What { blob: self.next_id(), asked, len, home };
         self.write_on(what, HashSet::new(), body, digests, cipher).await
@@ -267,25 +268,25 @@ impl BlobStore {
         body: &mut BodyStream,
         digests: &mut Hasher,
         cipher: Option<&FrameCipher>,
-    ) -> Result<StoredBlob, StoreError> {
+    ) -> Result<ListedBlob, StoreError> {
         let (inner, What { blob: id, asked, len, home }) = (&*self.inner, what);
         let (mut writers, allowance) = inner.begin(what, failed, cipher.is_some()).await?;
         let (geometry, matrix) = (writers.geometry(), Matrix::default());
         let codec = inner.codec(geometry, matrix);
         let input = BodyInput::new(body, digests, cipher);
         let mut cutter = Cutter::new(inner, input, codec, writers.ids(), allowance);
-        let mut next = cutter.batch().await?;
-        while let Some(batch) = next {
-            let cut = cutter.batch().map_err(StoreError::from);
-            // The drives get a batch before the next one is cut.
-            ((), next) = futures::try_join!(writers.feed(batch), cut)?;
+        let mut batch = None;
+        while let Some(next) = writers.feed_until(batch, cutter.batch()).await? {
+            batch = Some(next);
         }
         drop(cutter);
-        let Written { copies, missing, failed } = writers.commit().await?;
+        let Written { copies, missing, failed, listed } = writers.commit().await?;
         let blob = StoredBlob { id, geometry, asked, matrix, len, copies, missing };
         if blob.copies.len() >= geometry.write_quorum() {
-            return Ok(blob);
+            return Ok(ListedBlob { blob, listed });
         }
+        // This one is never acknowledged.
+        drop(listed);
         // Also when this future is dropped.
         let mut left = Left { queue: inner.void.clone(), copies: blob.void_copies() };
         // The second write needs the memory that the digests may still hold.
@@ -293,8 +294,7 @@ impl BlobStore {
         let narrower = self.write_narrower(&blob, home, failed).await;
         // The caller does not have the new blob yet, so a drop during the removal of the first must make it void.
         let new = narrower.as_ref().ok();
-        let _listed = new.map(|new| self.list_uncommitted(new));
-        left.copies = new.map(StoredBlob::void_copies).unwrap_or_default();
+        left.copies = new.map(|new| new.blob.void_copies()).unwrap_or_default();
         self.discard(&blob).await;
         left.copies.clear();
         narrower
@@ -307,7 +307,7 @@ impl BlobStore {
         short: &'a StoredBlob,
         home: BucketId,
         failed: HashSet<DriveId>,
-    ) -> BoxFuture<'a, Result<StoredBlob, StoreError>> {
+    ) -> BoxFuture<'a, Result<ListedBlob, StoreError>> {
         Box::pin(async move {
             tracing::info!(blob = %short.id, geometry = %short.geometry, ?failed,
                 "too few drives took a blob: it is written again for those that are left");

@@ -21,6 +21,14 @@ pub struct WritePlaces {
     pub drives: BTreeSet<DriveId>,
 }
 
+/// A durable blob that no record names yet.
+pub struct ListedBlob {
+    /// The blob.
+    pub blob: StoredBlob,
+    /// Its owner keeps this until the record is committed, or the blob is given up.
+    pub listed: ListedWrite,
+}
+
 #[derive(Default)]
 pub(crate) struct WriteList {
     next: u64,
@@ -66,14 +74,8 @@ impl Drop for ListedWrite {
 }
 
 impl BlobStore {
-    /// The running writes of this process, and the blobs of [`Self::list_uncommitted`].
+    /// The running writes of this process, and each [`ListedBlob`] that it holds.
     pub fn writes_under_way(&self) -> Vec<WritePlaces> {
         self.inner.under_way.lock().writes.values().cloned().collect()
-    }
-
-    /// Keeps a blob that a write has returned in the list, until its record is committed.
-    pub fn list_uncommitted(&self, blob: &StoredBlob) -> ListedWrite {
-        let drives = blob.copies.iter().map(|copy| copy.drive).collect();
-        ListedWrite::new(&self.inner.under_way, blob.geometry, drives)
     }
 }

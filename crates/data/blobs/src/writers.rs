@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use erasure::{BlobShape, Geometry};
 use futures::StreamExt;
+use futures::channel::oneshot;
 use futures::future::OptionFuture;
 use futures::stream::FuturesUnordered;
 use net::{ShardError, ShardHeader, ShardId, ShardTransport, ShardWriter};
@@ -15,7 +16,7 @@ use types::{BlobId, BucketId, CopyId, DriveId};
 use super::cutter::Batch;
 use super::drives::Choice;
 use super::{BlobSpec, Inner, ShardCopy, VoidCopy};
-use crate::error::StoreError;
+use crate::error::{BodyError, StoreError};
 use crate::spans::ShardWrite;
 use crate::under_way::ListedWrite;
 
@@ -23,6 +24,8 @@ use crate::under_way::ListedWrite;
 const STEP_MAX: Duration = Duration::from_secs(60);
 /// How long a step waits for a write quorum once enough shards have taken it to read the blob.
 const QUORUM_MAX: Duration = Duration::from_secs(20);
+/// How often a write that waits for its body checks that its shards still exist.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What is being written.
 #[derive(Clone, Copy)]
@@ -82,16 +85,26 @@ pub(crate) struct Written {
     pub(crate) missing: Vec<u8>,
     /// Drives that failed the blob.
     pub(crate) failed: HashSet<DriveId>,
+    /// Lists the durable copies.
+    pub(crate) listed: ListedWrite,
 }
 
 /// A step that all shards take.
 #[derive(Clone, Copy)]
 struct Step<'b> {
-    /// For shards that have a writer.
-    feed: Option<&'b Batch>,
+    action: Action<'b>,
     /// For shards that begin now.
     catch_up: Option<&'b Batch>,
-    commit: bool,
+}
+
+/// What a step does with the shards.
+#[derive(Clone, Copy)]
+enum Action<'b> {
+    Open,
+    Feed(&'b Batch),
+    /// Finds the shards that were lost since the last step.
+    Check,
+    Commit,
 }
 
 impl<'a> Writers<'a> {
@@ -122,31 +135,66 @@ impl<'a> Writers<'a> {
             .zip(writers.choice.drives.clone())
             .map(|(index, drive)| writers.new_shard(index, drive))
             .collect();
-        let opened = writers.step(Step { feed: None, catch_up: None, commit: false }).await;
+        let opened = writers.step(Step { action: Action::Open, catch_up: None }).await;
         failed.extend(&writers.failed);
         opened.map(|()| writers)
     }
 
-    /// Hands the next batch to every shard.
+    /// Hands `batch` to every shard while the `next` one is cut, and returns that.
+    ///
+    /// A client can pause for minutes, and health counts the shards of this write meanwhile. So they are checked while it
+    /// waits: a machine that restarts has dropped its shards, although its drives are up again.
     ///
     /// # Errors
-    /// As [`Self::open`]: fewer shards than a write quorum are left.
-    pub(crate) async fn feed(&mut self, batch: Batch) -> Result<(), StoreError> {
+    /// Those of `next`, and as [`Self::open`]: fewer shards than a write quorum are left.
+    pub(crate) async fn feed_until(
+        &mut self,
+        batch: Option<Batch>,
+        next: impl Future<Output = Result<Option<Batch>, BodyError>>,
+    ) -> Result<Option<Batch>, StoreError> {
+        let (cutting, mut is_cut) = oneshot::channel::<()>();
+        let next = async move {
+            let next = next.await;
+            drop(cutting);
+            next.map_err(StoreError::from)
+        };
+        let clock = self.store.runtime.clock.clone();
+        let tend = async {
+            if let Some(batch) = batch {
+                self.feed(batch).await?;
+            }
+            // A check runs to its end, because a step that is dropped loses its shards.
+            loop {
+                tokio::select! {
+                    biased;
+                    _ = &mut is_cut => return Ok(()),
+                    () = clock.sleep(CHECK_INTERVAL) => self.step_with_replay(Action::Check).await?,
+                }
+            }
+        };
+        // The drives get a batch before the next one is cut.
+        let ((), next) = futures::try_join!(tend, next)?;
+        Ok(next)
+    }
+
+    async fn feed(&mut self, batch: Batch) -> Result<(), StoreError> {
         self.fed += 1;
         self.replay = (self.fed == 1).then(|| batch.clone());
-        let catch_up = self.replay.clone();
-        let catch_up = catch_up.as_ref();
-        self.step(Step { feed: Some(&batch), catch_up, commit: false }).await
+        self.step_with_replay(Action::Feed(&batch)).await
+    }
+
+    /// Takes a step in which a new shard first gets all that was fed.
+    async fn step_with_replay(&mut self, action: Action<'_>) -> Result<(), StoreError> {
+        let replay = self.replay.clone();
+        self.step(Step { action, catch_up: replay.as_ref() }).await
     }
 
     /// Makes all shards durable: at least as many as it takes to read the blob.
     ///
     /// # Errors
-    /// As [`Self::feed`]; what was already durable has been removed, or is void.
+    /// As [`Self::open`]; what was already durable has been removed, or is void.
     pub(crate) async fn commit(mut self) -> Result<Written, StoreError> {
-        let replay = self.replay.clone();
-        let step = Step { feed: None, catch_up: replay.as_ref(), commit: true };
-        let committed = self.step(step).await;
+        let committed = self.step_with_replay(Action::Commit).await;
         let copies = self.shards.iter().filter(|shard| matches!(shard.state, State::Durable));
         let mut copies: Vec<ShardCopy> = copies.map(Shard::copy).collect();
         copies.sort_unstable_by_key(|copy| copy.index);
@@ -160,7 +208,10 @@ impl<'a> Writers<'a> {
         let total = self.choice.geometry.total() as u8;
         let is_missing = |index: &u8| !copies.iter().any(|copy| copy.index == *index);
         let missing = (0..total).filter(is_missing).collect();
-        Ok(Written { copies, missing, failed: std::mem::take(&mut self.failed) })
+        // This entry begins before that of the writers ends, so that the blob is listed at every moment.
+        let drives = copies.iter().map(|copy| copy.drive).collect();
+        let listed = ListedWrite::new(&self.store.under_way, self.geometry(), drives);
+        Ok(Written { copies, missing, failed: std::mem::take(&mut self.failed), listed })
     }
 
     /// How the blob is cut.
@@ -272,7 +323,7 @@ impl<'a> Writers<'a> {
             return true;
         }
         // Before the body, another choice costs nothing.
-        let has_body = step.feed.is_some() || step.commit;
+        let has_body = !matches!(step.action, Action::Open);
         has_body
             && shards >= geometry.data()
             && self.store.drives.can_narrow(&self.choice, self.what.asked, &self.failed)
@@ -294,7 +345,7 @@ impl<'a> Writers<'a> {
     }
 
     fn note_begun(&mut self, shard: &Shard, step: Step<'_>) {
-        if step.commit {
+        if matches!(step.action, Action::Commit) {
             self.begun.push(shard.copy().void(shard.id.blob));
         }
     }
@@ -347,21 +398,27 @@ async fn advanced(
     header: ShardHeader,
     step: Step<'_>,
 ) -> Result<State, ShardError> {
-    let (mut writer, batch, mut told) = match state {
+    let frames_of = |batch: &Batch| batch.frames(&header.id);
+    let (mut writer, frames, mut told) = match state {
         State::New(mut told) => {
             told.asks(clock);
-            (carrier.create(drive, header).await?, step.catch_up, told)
+            (carrier.create(drive, header).await?, step.catch_up.map(frames_of), told)
         }
         State::Open(writer, mut told) => {
             told.asks(clock);
-            (writer, step.feed, told)
+            let frames = match step.action {
+                Action::Feed(batch) => Some(frames_of(batch)),
+                Action::Check => Some(Vec::new()),
+                Action::Open | Action::Commit => None,
+            };
+            (writer, frames, told)
         }
         state @ (State::Durable | State::Lost(_)) => return Ok(state),
     };
-    if let Some(batch) = batch {
-        writer.write(batch.frames(&header.id)).await?;
+    if let Some(frames) = frames {
+        writer.write(frames).await?;
     }
-    if !step.commit {
+    if !matches!(step.action, Action::Commit) {
         told.done(clock);
         return Ok(State::Open(writer, told));
     }

@@ -90,7 +90,7 @@ pub trait ShardTransport: Send + Sync + 'static {
 #[async_trait::async_trait]
 pub trait ShardWriter: Send {
     /// Hands over the next frames. Returns when they are accepted (not yet durable) and there is room for
-    /// more; an earlier failure may surface here or at commit.
+    /// more; an earlier failure may surface here or at commit. A call without frames only looks for such a failure.
     async fn write(&mut self, frames: Vec<Frame>) -> Result<(), ShardError>;
 
     /// Returns when the whole shard is durable: bytes, index entry and directory entry.

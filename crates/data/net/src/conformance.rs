@@ -52,8 +52,10 @@ async fn write(
 ) -> Result<(), ShardError> {
     let mut writer = carrier.create(drive, *header).await?;
     for chunk in frames(header).chunks(3) {
+        writer.write(Vec::new()).await?;
         writer.write(chunk.to_vec()).await?;
     }
+    writer.write(Vec::new()).await?;
     writer.commit().await
 }
 

@@ -431,7 +431,8 @@ impl ShardWriter for RemoteWriter {
         }
         self.unsent_frames = self.unsent_frames.saturating_sub(frames.len() as u64);
         let mut frames = frames.into_iter();
-        while frames.len() > 0 {
+        // Without frames one empty message is sent, because only sending shows that the call has ended.
+        for _ in 0..frames.len().div_ceil(MESSAGE_FRAMES).max(1) {
             let message = wire::feed(frames.by_ref().take(MESSAGE_FRAMES).collect());
             let sent = self.call.send(message);
             if let Err(error) = within(&*self.clock, self.deadlines.transfer, sent).await {

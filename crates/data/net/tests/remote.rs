@@ -304,6 +304,34 @@ async fn a_cut_connection_commits_nothing(transport: Transport) {
     assert_eq!(carrier.read(DRIVE, header.id, 0, 40).await, Ok(frames(&header, 0..40)));
 }
 
+/// Writes without frames until that fails.
+async fn failure_of(mut writer: Box<dyn net::ShardWriter>) -> ShardError {
+    loop {
+        match writer.write(Vec::new()).await {
+            Ok(()) => clock().sleep(Duration::from_millis(10)).await,
+            Err(error) => return error,
+        }
+    }
+}
+
+async fn a_write_without_frames_finds_that_its_shard_is_gone(transport: Transport) {
+    let pair = Pair::new(transport);
+    let listener = pair.serve(store()).await;
+    let port = listener.address().port();
+    let carrier = pair.carrier(port, Deadlines::default());
+    let header = header(1, 40);
+    let mut writer = carrier.create(DRIVE, header).await.expect("begun");
+    writer.write(frames(&header, 0..20)).await.expect("accepted");
+    drop(listener);
+    let _listener = pair.serve_at(port, Arc::new(Probe::new(Mode::Full))).await;
+    assert_eq!(failure_of(writer).await, ShardError::Away(DRIVE), "its node has restarted");
+
+    let carrier = pair.carrier(port, Deadlines::default());
+    let writer = carrier.create(DRIVE, header).await.expect("begun");
+    let full = ShardError::Full { drive: DRIVE, available: 9 };
+    assert_eq!(failure_of(writer).await, full, "its drive has given it up");
+}
+
 async fn a_lost_reply_is_no_success(transport: Transport) {
     let pair = Pair::new(transport);
     let probe = Arc::new(Probe::new(Mode::Durable));
@@ -474,6 +502,7 @@ over_each!([
     who_shows_no_certificate_is_refused,
     a_silent_node_is_away,
     a_cut_connection_commits_nothing,
+    a_write_without_frames_finds_that_its_shard_is_gone,
     a_lost_reply_is_no_success,
     who_does_not_take_holds_back_who_gives,
     a_dropped_call_is_dropped_there_too,

@@ -57,6 +57,8 @@ impl ShardSink {
             Target::Large(file) => {
                 let file = file.clone();
                 self.core.drive.check_open()?;
+                // A caller without frames asks only for this.
+                file.check()?;
                 queue_frames(&self.core, &file, frames).await?;
             }
             Target::Committed => return Err(ShardError::Misuse(self.header.id)),

@@ -196,6 +196,22 @@ async fn direct_writes_that_are_refused_are_made_otherwise() {
     assert!(refused >= 3, "refused {refused} times");
 }
 
+/// Without threads a frame is written before the call returns, and its failure waits for the next call.
+#[tokio::test]
+async fn a_write_without_frames_reports_the_failure_of_earlier_frames() {
+    let (header, disk) = (shard(1, 1, 5 << 20), sim_drive(64 << 20, 1));
+    let options = shards::StoreOptions { read_threads: 0, write_threads: 0, ..options() };
+    let store = open_with(&disk, 1, options).expect("opened");
+    let mut sink = store.create(header).expect("created");
+    let frames = frames(&header);
+    sink.write(frames[..8].to_vec()).await.expect("accepted");
+    assert_eq!(sink.write(Vec::new()).await, Ok(()));
+    fail(&disk, Call::Write, io::ErrorKind::StorageFull);
+    sink.write(frames[8..12].to_vec()).await.expect("accepted");
+    let checked = sink.write(Vec::new()).await;
+    assert!(matches!(checked, Err(ShardError::Full { .. })), "{checked:?}");
+}
+
 /// Without threads the drive is idle after each write, so it syncs a long shard before the commit.
 #[tokio::test]
 async fn an_early_sync_that_fails_is_not_forgotten_by_the_commit() {

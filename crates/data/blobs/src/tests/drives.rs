@@ -293,6 +293,10 @@ impl ShardWriter for TestWriter {
     async fn write(&mut self, frames: Vec<Frame>) -> Result<(), ShardError> {
         // Give the others a turn, as a real drive would.
         tokio::task::yield_now().await;
+        if frames.is_empty() {
+            let is_away = self.drives.lock().get(&self.drive).is_none_or(|drive| drive.faults.away);
+            return if is_away { Err(ShardError::Away(self.drive)) } else { Ok(()) };
+        }
         if self.faults.hang_at_write == Some(self.writes) {
             std::future::pending::<()>().await;
         }

@@ -19,7 +19,7 @@ async fn round_trip(bench: &Bench, pool: &Md5Pool, plain: &[u8]) {
     let (mut body, mut hasher) = (body(plain, 100_003), Hasher::pooled(pool, len, true, sha));
     let (asked, key) = (BlobSpec::default(), cipher(plain.len()));
     let written = bench.store.write_sealed(HOME, asked, len, &mut body, &mut hasher, Some(&key));
-    let blob = written.await.expect("its turn came");
+    let blob = written.await.expect("its turn came").blob;
     let mut expected = Hasher::new(false, sha);
     expected.update(Bytes::copy_from_slice(plain)).await;
     let digests = hasher.finish().await;
@@ -52,7 +52,7 @@ async fn a_body_that_ends_early_leaves_no_memory_behind() {
     let (mut body, key) = (body(&pattern(4 * MIB), 100_003), cipher(len));
     let (asked, len) = (BlobSpec::default(), len as u64);
     let written = bench.store.write_sealed(HOME, asked, len, &mut body, &mut hasher, Some(&key));
-    assert_eq!(written.await, Err(StoreError::Body(BodyError::Incomplete)));
+    assert_eq!(written.await.err(), Some(StoreError::Body(BodyError::Incomplete)));
     hasher.settle().await;
     assert_eq!(bench.store.budget().available(), 256 * MIB);
 }

@@ -351,3 +351,46 @@ async fn a_write_that_is_dropped_after_its_narrower_copy_leaves_only_void_shards
     bench.store.inner.remove(bench.store.void().take(usize::MAX)).await;
     assert_eq!(bench.drives.shards(), 0);
 }
+
+#[tokio::test]
+async fn a_shard_that_is_lost_while_the_client_pauses_leaves_the_list_or_is_replaced() {
+    let bytes = pattern(9_000_000);
+    // Before the second batch another drive can still take the shard.
+    for (sent, shards) in [(0, 5), (1_500_000, 5), (6_000_000, 4)] {
+        let bench = Bench::new("3+2", 6);
+        let listed = || {
+            let [write] = bench.store.writes_under_way().try_into().expect("one write");
+            write.drives
+        };
+        let (pause, paused) = tokio::sync::oneshot::channel();
+        let rest = futures::stream::once(async move {
+            let (resume, resumed) = tokio::sync::oneshot::channel();
+            assert!(pause.send(resume).is_ok());
+            resumed.await.expect("the rest of the body")
+        });
+        let mut paused_body: BodyStream =
+            Box::pin(body(&bytes[..sent], 50_021).chain(rest.flatten()));
+        let mut hasher = Hasher::new(false, None);
+        let (asked, len) = (BlobSpec::default(), bytes.len() as u64);
+        let write = bench.store.write_sealed(HOME, asked, len, &mut paused_body, &mut hasher, None);
+        let lose_one = async {
+            let resume: tokio::sync::oneshot::Sender<BodyStream> = paused.await.expect("a pause");
+            bench.pass(Duration::from_secs(3)).await;
+            assert_eq!(listed().len(), 5, "the checks keep the shards that exist");
+            let lost = *listed().first().expect("a drive");
+            bench.drives.set(lost, Faults { away: true, ..Faults::default() });
+            bench.pass(Duration::from_secs(2)).await;
+            let left = listed();
+            assert!(left.len() == shards && !left.contains(&lost), "{sent}: {left:?}");
+            assert!(resume.send(body(&bytes[sent..], 50_021)).is_ok());
+            left
+        };
+        let (written, left) = tokio::join!(write, lose_one);
+        let new = written.expect("a write quorum is left");
+        assert_eq!(listed(), left, "it stays listed for its commit");
+        assert_eq!(left, new.blob.copies.iter().map(|copy| copy.drive).collect());
+        assert_same(&bench.read_all(&new.blob).await.expect("readable"), &bytes);
+        drop(new);
+        assert_eq!(bench.store.writes_under_way(), []);
+    }
+}

@@ -88,6 +88,11 @@ impl LargeFile {
         }
     }
 
+    /// Fails if the write of an earlier frame has failed.
+    pub(crate) fn check(&self) -> Result<(), ShardError> {
+        self.queue.lock().failure.clone().map_or(Ok(()), Err)
+    }
+
     /// Queues frames, for which the caller has taken room. Whether to schedule the file.
     pub(crate) fn push(&self, frames: impl IntoIterator<Item = Frame>) -> Result<bool, ShardError> {
         let mut queue = self.queue.lock();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use blobs::{Held, ListedWrite, StoredBlob};
+use blobs::{Held, ListedBlob, ListedWrite, StoredBlob};
 use bytes::Bytes;
 use object_records::Home;
 use parking_lot::Mutex;
@@ -58,8 +58,8 @@ enum Stage {
 
 impl Pending {
     /// Held.
-    pub(crate) fn new(blob: StoredBlob, engine: Engine, home: Home, began: Duration) -> Self {
-        let listed = engine.inner.blobs.list_uncommitted(&blob);
+    pub(crate) fn new(new: ListedBlob, engine: Engine, home: Home, began: Duration) -> Self {
+        let ListedBlob { blob, listed } = new;
         Self { blob, engine, stage: Stage::Held, home, began, _listed: listed }
     }
 

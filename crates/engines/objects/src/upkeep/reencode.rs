@@ -14,7 +14,7 @@
 use std::ops::ControlFlow;
 
 use blobs::digest::Hasher;
-use blobs::{BlobSpec, StoredBlob};
+use blobs::{BlobSpec, ListedBlob, StoredBlob};
 use futures::{SinkExt as _, StreamExt as _};
 use kv::{Cursor, Direction, Guard};
 use object_records::blob::{self, Blob};
@@ -99,7 +99,8 @@ impl Engine {
             }
             Err(failure) => return Err(failure),
         };
-        let mut pending = Pending::new(new.clone(), self.clone(), home, began);
+        let mut pending = Pending::new(new, self.clone(), home, began);
+        let new = pending.blob().clone();
         let topology = self.topology();
         let leaves = location.copies.iter().any(|copy| {
             let drive = topology.layout.drive(copy.drive);
@@ -136,7 +137,7 @@ impl Engine {
         old: &BlobLocation,
         to: Home,
         asked: BlobSpec,
-    ) -> Result<StoredBlob, Failure> {
+    ) -> Result<ListedBlob, Failure> {
         let blobs = &self.inner.blobs;
         blobs.forget_drives();
         let (on_damage, relocate) = self.callbacks(home);
@@ -146,13 +147,13 @@ impl Engine {
             let mut body: BodyStream = Box::pin(receive);
             // With the body the channel ends, so that nobody goes on reading for nothing.
             let mut hasher = Hasher::new(false, None);
-            blobs.write(to.bucket(), asked, old.len, &mut body, &mut hasher).await
+            blobs.write_sealed(to.bucket(), asked, old.len, &mut body, &mut hasher, None).await
         };
         let (read, written) = futures::join!(self.pump(stream, send), write);
         match (read, written) {
             (Err(error), written) => {
                 if let Ok(written) = written {
-                    blobs.discard(&written).await;
+                    blobs.discard(&written.blob).await;
                 }
                 Err(error.into())
             }
