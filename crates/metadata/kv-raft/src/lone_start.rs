@@ -5,7 +5,8 @@
 //! entry, which it cannot have from this one, therefore proves that the disks were rolled back.
 //!
 //! The doubt ends when a replica of another process agrees on an entry that was written after the start. Until then this process
-//! reports no later entry, so that its own report cannot come back as the proof.
+//! reports no later entry, so that its own report cannot come back as the proof. Nor does it take proposals or reads from the
+//! replicas of other processes.
 //!
 //! Two starts from the same disks would elect the same leader in the same term, and write different entries under equal ids,
 //! which Raft takes for equal logs. So each such start skips a random number of terms.

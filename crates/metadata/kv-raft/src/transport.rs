@@ -129,6 +129,9 @@ pub(crate) trait Answering: Send + Sync + 'static {
     /// Whether it runs and its newest vote is for this leader. A vote shows here before any candidate counts it.
     fn follows(&self, leader: &LeaderId) -> bool;
 
+    /// Whether its process has started with a majority of the voters, and no other process has agreed with its log since.
+    fn may_be_old_copy(&self) -> bool;
+
     /// Takes a snapshot in.
     async fn take_snapshot(
         &self,

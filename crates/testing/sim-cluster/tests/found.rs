@@ -171,3 +171,8 @@ fn a_replica_that_reopens_on_a_full_disk_permits_no_stop() {
 fn a_machine_that_an_upload_needs_does_not_stop_during_another_outage() {
     replay(73090);
 }
+
+#[test]
+fn an_old_copy_that_leads_for_a_moment_decides_no_transaction_of_another_machine() {
+    replay(76413);
+}

@@ -19,7 +19,8 @@ use types::NodeId;
 use super::census::Report;
 use super::ids::{HistoryId, ReplicaId, ReplicaNode};
 use super::transport::{
-    Answering, Ask, Chunks, LocalTransport, SnapshotMeta, Told, Transport, Unreached,
+    Answering, Ask, Chunks, LocalTransport, Proposed, ReadIndex, SnapshotMeta, Told, Transport,
+    Unreached,
 };
 use super::types::Vote;
 use message::{Answer, Asked, Question, What};
@@ -187,6 +188,15 @@ async fn reply(
 ) -> Result<Answer, Unreached> {
     let replica = local.find(to)?;
     match ask {
+        // The asker may have newer entries, and follow this leader only for a heartbeat that names none of its own. It
+        // would take the answers of a second history for true ones. It asks again, and its log soon settles the doubt.
+        What::Ask(Ask::Propose(_)) if replica.may_be_old_copy() => {
+            Ok(Answer::Told(Told::Proposed(Proposed::NotHere)))
+        }
+        What::Ask(Ask::ReadIndex | Ask::WitnessedIndex(_)) if replica.may_be_old_copy() => {
+            let why = "no other machine has agreed with its log since its start".to_owned();
+            Ok(Answer::Told(Told::ReadIndex(ReadIndex::NotHere(why))))
+        }
         What::Ask(ask) => replica.answer(from, ask).await.map(Answer::Told),
         What::Snapshot(vote, meta) => {
             let (chunks, taken) = mpsc::channel(1);

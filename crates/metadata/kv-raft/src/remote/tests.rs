@@ -30,6 +30,10 @@ struct Taker {
 
 #[async_trait::async_trait]
 impl Answering for Taker {
+    fn may_be_old_copy(&self) -> bool {
+        false
+    }
+
     fn follows(&self, _: &crate::types::LeaderId) -> bool {
         false
     }

@@ -128,6 +128,10 @@ impl Answering for Replica {
         vote == Some((leader.term, leader.node_id.to_bytes())) && self.machine.failure().is_none()
     }
 
+    fn may_be_old_copy(&self) -> bool {
+        self.fence.lone_start.is_in_doubt()
+    }
+
     async fn take_snapshot(
         &self,
         (vote, meta): (Vote, SnapshotMeta),

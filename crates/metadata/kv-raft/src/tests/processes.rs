@@ -268,6 +268,38 @@ async fn a_sole_voter_that_returns_from_a_snapshot_overwrites_nothing() {
     }
 }
 
+/// The second machine has no replica, so it can neither refute the first one nor agree with it until it gets one.
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_leader_that_may_be_an_old_copy_serves_no_other_machine() {
+    use crate::transport::{Ask, Proposed, ReadIndex, Told, Witnesses};
+
+    let mut machines = Machines::begin(3).await;
+    machines.stop(0).await;
+    machines.stores[0] = machines.open(0).await;
+    must(&machines.stores[0], 1, put("/a", b"1")).await;
+    assert!(machines.stores[0].may_be_old_copy());
+    let (first, second) = (&machines.stores[0].shared, &machines.stores[1].shared);
+    let applied = || first.open_replicas()[0].machine.applied().log_id.expect("has applied");
+    let leader = applied().leader_id;
+    let membership = first.membership().expect("has members");
+    let node = membership.get_node(&leader.node_id).expect("is a member");
+    let ask = |ask| second.setup.transport.ask(None, (leader.node_id, node), ask);
+    let proposal = crate::proposal::Proposal::Group(Vec::new()).encode();
+    assert!(matches!(ask(Ask::Propose(proposal)).await, Ok(Told::Proposed(Proposed::NotHere))));
+    for read in [Ask::ReadIndex, Ask::WitnessedIndex(Witnesses { leader, voters: Vec::new() })] {
+        assert!(matches!(ask(read).await, Ok(Told::ReadIndex(ReadIndex::NotHere(_)))));
+    }
+
+    machines.want(&[0, 1, 2], 3);
+    machines.reach(0, &[0, 1, 2]).await;
+    assert!(!machines.stores[0].may_be_old_copy());
+    must(&machines.stores[1], 2, put("/b", b"2")).await;
+    assert_eq!(value(&machines.stores[2], "/a").await.as_deref(), Some(&b"1"[..]));
+    for number in 0..3 {
+        machines.stop(number).await;
+    }
+}
+
 /// An old copy is refuted by these claims, so they must not wait for a leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_replica_that_restarts_alone_tells_what_it_has_committed() {
