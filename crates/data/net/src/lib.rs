@@ -29,6 +29,7 @@ mod routes;
 mod serve;
 mod service;
 mod shard_server;
+mod silence;
 mod tls;
 mod wire;
 

@@ -36,6 +36,7 @@ use crate::listen::Serving;
 use crate::roster::Caller;
 use crate::serve::{Answerer, Server};
 use crate::service::Service;
+use crate::silence::until_silent;
 use crate::tls::Tls;
 
 /// Why a server ends a stream on which a call was to begin. Dropped calls end with 0.
@@ -43,6 +44,8 @@ const BANNED: VarInt = VarInt::from_u32(1);
 const NOT_SERVED: VarInt = VarInt::from_u32(2);
 const CLOSING: VarInt = VarInt::from_u32(3);
 const OUTDATED: VarInt = VarInt::from_u32(4);
+/// Why either side closes a connection on which nothing arrives.
+const SILENT: VarInt = VarInt::from_u32(5);
 
 /// The way to one node over QUIC.
 pub(crate) struct QuicLink {
@@ -86,30 +89,53 @@ impl Dialer {
     }
 }
 
+/// A connection that this process has made.
+#[derive(Clone)]
+struct Dialed {
+    connection: Connection,
+    /// The task of [`close_when_silent`]. It ends with the last clone, because it would keep the connection open.
+    _watch: Arc<JoinSet<()>>,
+}
+
+/// Closes `connection` once nothing arrives on it any more.
+async fn close_when_silent(connection: &Connection, clock: &dyn Clock) {
+    until_silent(clock, || connection.stats().udp_rx.datagrams).await;
+    if connection.close_reason().is_none() {
+        tracing::debug!(peer = %connection.remote_address(), "a silent connection is closed");
+        connection.close(SILENT, b"nothing arrives");
+    }
+}
+
 #[async_trait::async_trait]
 impl Dial for Dialer {
-    type Connection = Connection;
+    type Connection = Dialed;
 
-    async fn dial(&self) -> Result<Connection, LinkError> {
+    async fn dial(&self) -> Result<Dialed, LinkError> {
         let NodeAddress { host, port, .. } = &self.address;
         let found = tokio::net::lookup_host((host.as_str(), *port)).await;
         let found = found.map_err(unreached)?.collect();
-        first_to_answer(found, &*self.clock, |to| self.connect(to)).await.map_err(unreached)
+        let connected = first_to_answer(found, &*self.clock, |to| self.connect(to)).await;
+        let connection = connected.map_err(unreached)?;
+        let watched = connection.clone();
+        let clock = self.clock.clone();
+        let mut watch = JoinSet::new();
+        watch.spawn(async move { close_when_silent(&watched, &*clock).await });
+        Ok(Dialed { connection, _watch: Arc::new(watch) })
     }
 
-    fn is_open(connection: &Connection) -> bool {
-        connection.close_reason().is_none()
+    fn is_open(dialed: &Dialed) -> bool {
+        dialed.connection.close_reason().is_none()
     }
 }
 
 #[async_trait::async_trait]
 impl Link for QuicLink {
     async fn open(&self) -> Result<Box<dyn Call>, LinkError> {
-        begin(&self.connections.short().await?).await
+        begin(&self.connections.short().await?.connection).await
     }
 
     async fn open_bulk(&self) -> Result<Box<dyn Call>, LinkError> {
-        begin(&self.connections.bulk().await?).await
+        begin(&self.connections.bulk().await?.connection).await
     }
 }
 
@@ -280,6 +306,7 @@ async fn connection(
     tokio::select! {
         served = serve(&connection, &caller, service, &serving) => served,
         refusal = serving.refused(&caller) => Err(LinkError::Refused(refusal)),
+        () = close_when_silent(&connection, &*serving.clock) => Err(cut("nothing arrives")),
     }
 }
 

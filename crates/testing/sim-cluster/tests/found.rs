@@ -176,3 +176,8 @@ fn a_machine_that_an_upload_needs_does_not_stop_during_another_outage() {
 fn an_old_copy_that_leads_for_a_moment_decides_no_transaction_of_another_machine() {
     replay(76413);
 }
+
+#[test]
+fn a_machine_that_was_paused_gives_up_its_connection_to_one_that_has_restarted() {
+    replay(78112);
+}
