@@ -199,7 +199,8 @@ async fn direct_writes_that_are_refused_are_made_otherwise() {
 /// Without threads a frame is written before the call returns, and its failure waits for the next call.
 #[tokio::test]
 async fn a_write_without_frames_reports_the_failure_of_earlier_frames() {
-    let (header, disk) = (shard(1, 1, 5 << 20), sim_drive(64 << 20, 1));
+    let header = shard(1, 1, 5 << 20);
+    let disk = sim_drive(64 << 20, 1);
     let options = shards::StoreOptions { read_threads: 0, write_threads: 0, ..options() };
     let store = open_with(&disk, 1, options).expect("opened");
     let mut sink = store.create(header).expect("created");

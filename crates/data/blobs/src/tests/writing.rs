@@ -371,7 +371,8 @@ async fn a_shard_that_is_lost_while_the_client_pauses_leaves_the_list_or_is_repl
         let mut paused_body: BodyStream =
             Box::pin(body(&bytes[..sent], 50_021).chain(rest.flatten()));
         let mut hasher = Hasher::new(false, None);
-        let (asked, len) = (BlobSpec::default(), bytes.len() as u64);
+        let asked = BlobSpec::default();
+        let len = bytes.len() as u64;
         let write = bench.store.write_sealed(HOME, asked, len, &mut paused_body, &mut hasher, None);
         let lose_one = async {
             let resume: tokio::sync::oneshot::Sender<BodyStream> = paused.await.expect("a pause");

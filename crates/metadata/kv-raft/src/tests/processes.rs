@@ -278,7 +278,8 @@ async fn a_leader_that_may_be_an_old_copy_serves_no_other_machine() {
     machines.stores[0] = machines.open(0).await;
     must(&machines.stores[0], 1, put("/a", b"1")).await;
     assert!(machines.stores[0].may_be_old_copy());
-    let (first, second) = (&machines.stores[0].shared, &machines.stores[1].shared);
+    let first = &machines.stores[0].shared;
+    let second = &machines.stores[1].shared;
     let applied = || first.open_replicas()[0].machine.applied().log_id.expect("has applied");
     let leader = applied().leader_id;
     let membership = first.membership().expect("has members");
