@@ -73,8 +73,13 @@ impl BlockingBody {
     }
 
     fn wait<T>(&self, work: impl Future<Output = Result<T, Failure>>) -> io::Result<T> {
-        self.0.runtime.block_on(objects::charged_to(self.0.claimant, work)).map_err(|failure| {
-            *self.0.failure.lock() = Some(mapping::failure(failure));
+        let work = objects::charged_to(self.0.claimant, work);
+        let outcome = match runtime::block_on(&self.0.runtime, work) {
+            Ok(outcome) => outcome.map_err(mapping::failure),
+            Err(runtime::ShutDown) => Err(Code::SlowDown.into()),
+        };
+        outcome.map_err(|error| {
+            *self.0.failure.lock() = Some(error);
             io::Error::other("the object cannot be read")
         })
     }

@@ -4,6 +4,7 @@
 //! them. Not here: the network (crate `net`) and the libraries that are exempt by name (`docs/internals/dependencies.md`).
 
 mod backoff;
+mod block_on;
 mod blocking;
 mod clock;
 pub mod disk;
@@ -24,6 +25,7 @@ use std::sync::Arc;
 /// The body becomes an `async move` block: an argument that it never names is dropped before the first poll.
 pub use async_recursion::async_recursion as boxed;
 pub use backoff::Backoff;
+pub use block_on::{ShutDown, block_on};
 pub use blocking::{BlockingPool, PoolFull, off_the_runtime};
 pub use clock::{Clock, RealClock, SimClock, timeout};
 pub use entropy::{Entropy, RealEntropy, SimEntropy};

@@ -228,7 +228,13 @@ struct BlockingFile {
 impl Read for BlockingFile {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         while self.piece.is_empty() {
-            match self.runtime.block_on(self.stream.next()) {
+            let next = runtime::block_on(&self.runtime, self.stream.next());
+            let Ok(next) = next else {
+                // The file is not at fault, so the import may try it again.
+                self.failure = Some(objects::Failure::Contended);
+                return Err(io::ErrorKind::Other.into());
+            };
+            match next {
                 Some(Ok(piece)) => self.piece = piece,
                 ended => {
                     self.stream = Box::pin(futures::stream::empty());

@@ -181,3 +181,8 @@ fn an_old_copy_that_leads_for_a_moment_decides_no_transaction_of_another_machine
 fn a_machine_that_was_paused_gives_up_its_connection_to_one_that_has_restarted() {
     replay(78112);
 }
+
+#[test]
+fn a_server_whose_drive_hangs_stops_without_a_panic() {
+    replay(81776);
+}

@@ -190,8 +190,10 @@ impl Operation for FindOrphans {
         ShardSearch::new(control).finished(progress).await?;
         let (engine, executor) = (control.engine.clone(), Handle::current());
         // The audit's future is not `Send`.
-        let audit = on_thread("meta-audit", move || executor.block_on(engine.audit(&mut |_| {})));
-        let audit = audit.await.map_err(|_| MetadataError::NoThread)?;
+        let audit = on_thread("meta-audit", move || {
+            runtime::block_on(&executor, engine.audit(&mut |_| {}))
+        });
+        let audit = audit.await.ok().and_then(Result::ok).ok_or(MetadataError::NoThread)?;
         Ok(audit.or_outcome("the shards could not be counted; nothing was changed")?.into())
     }
 }

@@ -41,8 +41,8 @@ impl Operation for Verify {
         };
         let executor = Handle::current();
         // The check's future is not `Send`.
-        let checked = on_thread("meta-verify", move || executor.block_on(store.check()));
-        let document = checked.await.map_err(|_| MetadataError::NoThread)??;
+        let checked = on_thread("meta-verify", move || runtime::block_on(&executor, store.check()));
+        let document = checked.await.ok().and_then(Result::ok).ok_or(MetadataError::NoThread)??;
         Ok(Verification { exit_code: document.exit_code(), text: document.text(), document })
     }
 }

@@ -211,8 +211,9 @@ impl Maker {
     /// Closes a store on a thread of its own; the answer comes when it is closed, which it may never be when its
     /// disk hangs. An error means that there are no threads left.
     pub fn close(&self, store: Arc<Store>) -> oneshot::Receiver<()> {
-        let runtime = tokio::runtime::Handle::current();
-        on_thread("drive-close", move || runtime.block_on(store.close()))
+        let executor = tokio::runtime::Handle::current();
+        // If the runtime ends first, no task is left that could take the answer.
+        on_thread("drive-close", move || runtime::block_on(&executor, store.close()).unwrap_or(()))
     }
 
     /// What `waited` comes to, unless that takes longer than `limit`.

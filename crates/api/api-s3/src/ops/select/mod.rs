@@ -76,7 +76,10 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
     let pool = QueryPool { bytes: call.shared.query_memory.clone(), claimant: call.claimant() };
     let timer = clock.clone();
     blocking::spawn(&call, move || {
-        let sleep = |pause: Duration| Handle::current().block_on(timer.sleep(pause));
+        // When the runtime ends, the receiver of `sink` ends with it, and that ends the query.
+        let sleep = |pause: Duration| {
+            runtime::block_on(&Handle::current(), timer.sleep(pause)).unwrap_or(())
+        };
         let outcome = pool.run(&request, Arc::new(source.clone()), &mut sink, sleep);
         let outcome = outcome.map_err(|error| {
             let own = || {
