@@ -3,8 +3,10 @@
 //! A blob survives a failure domain that holds no more of its shards than it has parity. A geometry that an operator
 //! chose is never changed for that; its shards are only spread as well as it allows.
 
+use std::collections::BTreeSet;
+
 use erasure::Geometry;
-use placement::{DomainKind, DriveTier, FailureDomains, Layout};
+use placement::{DomainKind, DriveDomains, DriveTier, FailureDomains, Layout, ShardGroup};
 use types::DriveId;
 use types::limits::WHOLE_COPY_MAX_BYTES;
 
@@ -86,6 +88,31 @@ impl Topology {
     ) -> Vec<DriveId> {
         let limit = FailureDomains::zone_limit(&self.levels, geometry.total(), geometry.parity());
         self.layout.place_within(group, geometry.total(), limit, tier, up)
+    }
+
+    /// Groups that cover what [`Self::place`] answers for every placement group.
+    ///
+    /// The placement group only breaks ties between equally loaded machines and zones. So all blobs have the same
+    /// spread, but any machine may be the one with the most shards, and a sample of their drives would miss that.
+    pub fn cover(
+        &self,
+        geometry: Geometry,
+        tier: DriveTier,
+        up: impl Fn(DriveId) -> bool,
+    ) -> Vec<ShardGroup> {
+        let layout = &self.layout;
+        let domains = DriveDomains::of(layout);
+        let usable: BTreeSet<DriveId> =
+            layout.active().map(|drive| drive.id).filter(|drive| up(*drive)).collect();
+        // An override can give its group another spread.
+        let overridden: BTreeSet<u32> = layout.overrides.iter().map(|it| it.group).collect();
+        let plain = (0..layout.groups).find(|group| !overridden.contains(group));
+        let spread_of = |group| {
+            let drives = self.place(group, geometry, tier, &up);
+            domains.group(geometry.data(), drives).spread
+        };
+        let spreads: BTreeSet<_> = overridden.into_iter().chain(plain).map(spread_of).collect();
+        spreads.into_iter().map(|spread| ShardGroup { spread, drives: usable.clone() }).collect()
     }
 
     /// Whether the geometry has more shards than drives stay in the cluster.

@@ -186,3 +186,8 @@ fn a_machine_that_was_paused_gives_up_its_connection_to_one_that_has_restarted()
 fn a_server_whose_drive_hangs_stops_without_a_panic() {
     replay(81776);
 }
+
+#[test]
+fn a_machine_that_only_some_new_objects_would_need_may_not_stop() {
+    replay(82368);
+}

@@ -1,9 +1,9 @@
 //! Default geometries and placements against the loss of each machine and zone.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use erasure::Geometry;
-use placement::{DomainKind, Drive, DriveRole, DriveTier, Layout};
+use placement::{DomainKind, Drive, DriveDomains, DriveRole, DriveTier, Layout, Override};
 use runtime::{Entropy as _, SimEntropy};
 use types::{DriveId, NodeId};
 
@@ -95,4 +95,73 @@ fn a_chosen_geometry_that_cannot_survive_a_zone_stays_and_survives_a_machine() {
     assert!(survives(geometry, &drives, &domains(&topology.layout, |it| it.node.to_string())));
     assert!(!topology.is_exposed(asked, geometry, &drives));
     assert!(topology.is_exposed(BlobSpec::default(), geometry, &drives));
+}
+
+/// Whether the cover of `geometry` says that every new blob survives the loss of `machine`.
+fn permits_loss(topology: &Topology, geometry: Geometry, machine: u64) -> bool {
+    let drives = topology.layout.drives.iter().filter(|drive| drive.node.get() == machine);
+    let lost: BTreeSet<DriveId> = drives.map(|drive| drive.id).collect();
+    let domains = DriveDomains::of(&topology.layout);
+    let cover = topology.cover(geometry, DriveTier::Hot, |_| true);
+    cover.iter().all(|group| domains.spare(group, &lost).is_some())
+}
+
+#[test]
+fn the_cover_includes_a_machine_that_rarely_gets_the_extra_shard() {
+    let mut topology = topology([(0, 3), (0, 1), (0, 3)]);
+    topology.layout.drives.iter_mut().for_each(|drive| drive.tier = DriveTier::Hot);
+    topology.layout.drives[6].capacity_bytes = 1 << 34;
+    let geometry: Geometry = "4+2".parse().expect("a geometry");
+    let machines = domains(&topology.layout, |drive| drive.node.to_string());
+    let needs_the_third = |group: &u32| {
+        let drives = topology.place(*group, geometry, DriveTier::Hot, |_| true);
+        !survives(geometry, &drives, &machines[2..])
+    };
+    let groups = topology.layout.groups;
+    let needing = (0..groups).filter(needs_the_third).count() as u32;
+    assert!((1..groups / 50).contains(&needing), "{needing} of {groups}");
+    let permitted = [1, 2, 3].map(|machine| permits_loss(&topology, geometry, machine));
+    assert_eq!(permitted, [false, true, false]);
+}
+
+#[test]
+fn the_cover_includes_an_override_that_crowds_a_machine() {
+    let mut topology = topology([(0, 2); 3]);
+    topology.layout.drives.iter_mut().for_each(|drive| drive.tier = DriveTier::Hot);
+    let geometry: Geometry = "2+1".parse().expect("a geometry");
+    assert!(permits_loss(&topology, geometry, 1));
+    let mut placed = topology.place(7, geometry, DriveTier::Hot, |_| true);
+    placed.sort_unstable();
+    let other_of_the_first = DriveId::new(placed[0].get() ^ 1);
+    topology.layout.overrides.push(Override { group: 7, from: placed[1], to: other_of_the_first });
+    assert!(!permits_loss(&topology, geometry, 1));
+}
+
+#[test]
+fn every_placement_group_has_the_spread_and_the_drives_of_the_cover() {
+    for seed in 0..soak::size(500, 20_000) {
+        let entropy = SimEntropy::new(seed);
+        let below = |end: u64| entropy.nonzero_u64() % end;
+        let zones = 1 + below(5);
+        let topology = topology((0..1 + below(9)).map(|_| (below(zones), 1 + below(6))));
+        let drives = topology.layout.drives.iter().map(|drive| drive.id);
+        let offline: Vec<DriveId> = drives.filter(|_| below(4) == 0).collect();
+        let up = |drive| !offline.contains(&drive);
+        let chosen = Geometry::new(1 + below(8) as u8, 1 + below(4) as u8).expect("a geometry");
+        let asked = BlobSpec {
+            geometry: (below(3) > 0).then_some(chosen),
+            tier: DriveTier::ALL[below(3) as usize],
+        };
+        let Some(geometry) = topology.writable(asked, up) else { continue };
+        let cover = topology.cover(geometry, asked.tier, up);
+        let [cover] = &cover[..] else { panic!("seed {seed}: {cover:?}") };
+        assert!(offline.iter().all(|drive| !cover.drives.contains(drive)), "seed {seed}");
+        let domains = DriveDomains::of(&topology.layout);
+        for group in 0..40 {
+            let drives = topology.place(group, geometry, asked.tier, up);
+            let placed = domains.group(geometry.data(), drives);
+            assert_eq!(placed.spread, cover.spread, "seed {seed}, group {group}");
+            assert!(placed.drives.is_subset(&cover.drives), "seed {seed}, group {group}");
+        }
+    }
 }
