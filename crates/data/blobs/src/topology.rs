@@ -93,7 +93,7 @@ impl Topology {
     /// Groups that cover what [`Self::place`] answers for every placement group.
     ///
     /// The placement group only breaks ties between equally loaded machines and zones. So all blobs have the same
-    /// spread, but any machine may be the one with the most shards, and a sample of their drives would miss that.
+    /// spread, but the machine with the most shards can differ between them, and a sample of their drives would miss that.
     pub fn cover(
         &self,
         geometry: Geometry,

@@ -261,18 +261,25 @@ impl Report {
         let margin = |group: &ShardGroup, lost: &BTreeSet<DriveId>| {
             data.domains.spare(group, lost).map(|_| data.domains.tolerance([group], lost))
         };
-        let lost = &data.lost | lacking;
-        let known_lost = &(&data.lost - &data.unverified) | lacking;
-        let stored = data.groups.iter().map(|group| (Need::StoredObjects, group));
-        let new = data.new_groups().map(|group| (Need::NewObjects, group));
-        let running = data.under_way.iter().map(|group| (Need::RunningUploads, group));
-        for (need, group) in stored.chain(new).chain(running) {
-            match margin(group, &lost) {
-                None if margin(group, &known_lost).is_some() => {
-                    outlook.limit(Need::VerifiedShards, None);
+        let mut judge = |need, groups: &[ShardGroup], lacking: &BTreeSet<DriveId>| {
+            let lost = &data.lost | lacking;
+            let known_lost = &(&data.lost - &data.unverified) | lacking;
+            for group in groups {
+                match margin(group, &lost) {
+                    None if margin(group, &known_lost).is_some() => {
+                        outlook.limit(Need::VerifiedShards, None);
+                    }
+                    margin => outlook.limit(need, margin),
                 }
-                margin => outlook.limit(need, margin),
             }
+        };
+        judge(Need::StoredObjects, &data.groups, lacking);
+        judge(Need::RunningUploads, &data.under_way, lacking);
+        // Writers still choose a drive that refuses large shards, and go on without its shard.
+        let refusing = self.drives().filter(|drive| drive.missing_bytes > 0).map(|drive| drive.id);
+        let lacking: BTreeSet<DriveId> = refusing.chain(lacking.iter().copied()).collect();
+        for class in &data.forecast {
+            judge(Need::NewObjects, &class.groups, &lacking);
         }
     }
 
@@ -359,6 +366,8 @@ fn on_one_machine(drives: u32) -> Tolerance {
 #[cfg(test)]
 mod tests {
     use host::node::Connectivity;
+    use objects::ClassForecast;
+    use types::StorageClass;
 
     use super::super::testing::{cluster, drives, set_state, voters};
     use super::super::{MachinesReport, Status, assess};
@@ -382,6 +391,20 @@ mod tests {
         assert_eq!(reasons(&report, 2), "");
         assert_eq!(told(&report)[1], 0, "no machine may be lost");
         assert!(!report.outlook(&Loss::default()).is_broken() && readiness(&report).takes_writes);
+    }
+
+    #[test]
+    fn a_drive_that_refuses_large_shards_counts_as_lost_for_new_objects() {
+        let mut report = cluster(3, 2);
+        let groups = vec![report.redundancy.domains.group(4, drives(1..=6))];
+        let class = StorageClass::default();
+        report.redundancy.forecast = vec![ClassForecast { class, chosen: None, groups }];
+        assert_eq!(told(&report), [2, 1, 1]);
+        report.nodes[0].drives[0].missing_bytes = 1;
+        assert_eq!(told(&report), [1, 0, 0]);
+        assert_eq!(reasons(&report, 1), "");
+        assert_eq!(reasons(&report, 2), Need::NewObjects.reason());
+        assert!(readiness(&report).takes_writes);
     }
 
     #[test]

@@ -68,7 +68,7 @@ impl RedundancyReport {
         self.levels().map(|(level, _)| self.exposure[level].by_default).max().unwrap_or(0)
     }
 
-    pub(super) fn new_groups(&self) -> impl Iterator<Item = &ShardGroup> {
+    fn new_groups(&self) -> impl Iterator<Item = &ShardGroup> {
         self.forecast.iter().flat_map(|class| &class.groups)
     }
 
