@@ -113,16 +113,8 @@ fn show_line(shared: &Shared, membership: &StoredMembership, status: &mut KvStat
             slow.join(", ")
         )
     });
-    status.refuses_writes = shared.refuses_writes();
-    if status.refuses_writes {
-        let mut why =
-            "writes fail, because no leader gets timely answers from a majority".to_owned();
-        why.extend(line.iter().map(|line| format!(": {line}")));
-        // Unlike the flag, the trouble of a member also reaches the processes that have no replica.
-        let untroubled = status.members.iter_mut().filter(|member| member.trouble.is_none());
-        if let Some(member) = untroubled.min_by_key(|member| member.state != MemberState::Leader) {
-            member.trouble = Some(why);
-        }
+    if shared.refuses_writes() {
+        status.add_lapse(line.as_deref());
     }
     status.warnings.extend(line);
 }

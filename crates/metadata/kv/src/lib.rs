@@ -36,6 +36,7 @@ pub mod forgotten;
 pub mod interpose;
 pub mod jump;
 mod key;
+mod lapse;
 pub mod lease;
 pub mod line;
 pub mod memory;

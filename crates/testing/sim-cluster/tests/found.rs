@@ -191,3 +191,8 @@ fn a_server_whose_drive_hangs_stops_without_a_panic() {
 fn a_machine_that_only_some_new_objects_would_need_may_not_stop() {
     replay(82368);
 }
+
+#[test]
+fn a_gateway_is_unhealthy_while_the_leader_serves_only_reads() {
+    replay(84266);
+}

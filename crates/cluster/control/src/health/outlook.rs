@@ -219,7 +219,7 @@ impl Report {
         let metadata = &self.metadata;
         outlook.require(Need::MetadataReads, metadata.available);
         outlook.require(Need::AllRecords, !metadata.available || metadata.is_readable());
-        // The flag does not reach a machine without a replica, but the state of each replica does.
+        // On a machine without a replica the flag says nothing of room, but the state of each replica does.
         // A replica that is down is reported as a voter even if it is none.
         let voters = self.voters().filter(|it| it.is_up).count().max(metadata.replicas as usize);
         let with_room = self.voters().filter(|voter| voter.is_up && !voter.is_out_of_room).count();

@@ -299,7 +299,7 @@ impl In {
     fn status(&mut self) -> Option<KvStatus> {
         let engine = self.bytes()?;
         let known = ENGINES.into_iter().find(|known| known.as_bytes() == engine);
-        Some(KvStatus {
+        let status = KvStatus {
             engine: known.unwrap_or("unknown"),
             replicas: u32::try_from(self.count()?).ok()?,
             disk_bytes: self.u64()?,
@@ -307,7 +307,9 @@ impl In {
             syncs: self.u64()?,
             members: self.all(Self::member)?,
             ..KvStatus::default()
-        })
+        };
+        let refuses_writes = status.members.iter().any(MemberStatus::shows_lapse);
+        Some(KvStatus { refuses_writes, ..status })
     }
 
     fn member(&mut self) -> Option<MemberStatus> {

@@ -79,6 +79,30 @@ fn status() -> KvStatus {
     }
 }
 
+#[test]
+fn a_lapse_of_the_lease_reaches_a_process_without_a_replica() {
+    let received = |status: &KvStatus| {
+        let bytes = encode_answer(&Ok(Answer::Status(status.clone())));
+        decode_answer(bytes).expect("parses").expect("is no refusal")
+    };
+    let mut lapsed = status();
+    lapsed.add_lapse(Some("the line is slow"));
+    let of_leader = lapsed.members[0].trouble.as_deref();
+    let words =
+        "writes fail, because no leader gets timely answers from a majority: the line is slow";
+    assert_eq!(of_leader, Some(words), "release 0.4 sends these words");
+
+    let mut troubled = status();
+    troubled.members.iter_mut().for_each(|member| member.trouble = Some("it is slow".to_owned()));
+    troubled.add_lapse(None);
+    assert!(troubled.members[0].trouble.as_ref().is_some_and(|it| it.starts_with("it is slow; ")));
+
+    for status in [lapsed, troubled] {
+        assert!(status.refuses_writes);
+        assert_eq!(received(&status), Answer::Status(status));
+    }
+}
+
 fn answers(value: &Bytes) -> Vec<Result<Answer, KvError>> {
     let found = Versioned { value: value.clone(), revision: Revision(2) };
     let entry = Entry { key: key("/a"), value: value.clone(), revision: Revision(3) };
