@@ -103,19 +103,19 @@ impl Shared {
         self.lapse.0.lock().is_some_and(|since| now >= since + self.setup.options.deadline / 2)
     }
 
-    async fn finds_lease(&self) -> bool {
+    pub(super) async fn finds_lease(&self) -> bool {
         let replicas = self.open_replicas();
-        // Without a voter, this process sends its calls to others and reports their status.
-        let Some(voter) = replicas.iter().find(|replica| self.is_voter(replica.id)) else {
-            return true;
-        };
+        let voter = replicas.iter().find(|replica| self.is_voter(replica.id));
+        // A learner checks too, because a gateway may ask its process for the status.
+        let learner = replicas.iter().find(|replica| self.is_learner(replica.id));
+        let Some(member) = voter.or(learner) else { return true };
         let Some(leader) = self.leader.borrow().clone() else { return false };
         if let Some(replica) = self.replica(leader.id) {
             return is_held(&replica.library, term(&self.setup.options));
         }
         let to = (leader.id, &leader.node);
         tokio::select! {
-            told = self.setup.transport.ask(Some(voter.id), to, Ask::ReadIndex) => {
+            told = self.setup.transport.ask(Some(member.id), to, Ask::ReadIndex) => {
                 matches!(told, Ok(Told::ReadIndex(ReadIndex::At(_))))
             }
             () = self.replaced(&leader) => false,

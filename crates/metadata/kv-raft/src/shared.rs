@@ -552,6 +552,15 @@ impl Shared {
         }
     }
 
+    /// Whether a replica is a learner in the newest membership. A removed learner never gets the entry that removes it, so
+    /// its own membership counts only while no other process has told of a newer one.
+    pub(super) fn is_learner(&self, id: ReplicaId) -> bool {
+        let Some(membership) = self.membership() else { return false };
+        let as_of = membership.log_id().as_ref().map(|id| id.index);
+        let newest = self.voters.lock().as_ref().map(|(index, _)| *index);
+        newest <= as_of && membership.membership().learner_ids().any(|learner| learner == id)
+    }
+
     /// Takes in what another process says, of its places only in answer to what was `asked` then. Of replicas it counts only
     /// what is said of members, and of those that are here: others were forgotten, and are to stay so.
     pub(super) fn hear(&self, report: Report, asked: Option<Duration>) {

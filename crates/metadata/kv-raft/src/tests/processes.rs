@@ -180,6 +180,40 @@ async fn writes_work_on_a_slow_line_and_the_status_says_when_they_stop() {
     }
 }
 
+/// Gateways ask any machine for the status.
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_machine_with_only_a_learner_says_when_writes_stop() {
+    let mut machines = Machines::begin(3).await;
+    // The lapse is reported after half of the deadline.
+    machines.stop(1).await;
+    machines.bed.options.deadline = Duration::from_secs(4);
+    machines.stores[1] = machines.open(1).await;
+    // One voter becomes three in one step, so the second replica stays a learner while the third is missing.
+    let disk = machines.bed.disks[2].clone();
+    disk.stall(Some(runtime::disk::Call::MakeDir));
+    machines.want(&[0, 1, 2], 3);
+    let store = machines.stores[1].clone();
+    let shared = &store.shared;
+    until("the learner finds the lease", async || {
+        let is_learner = shared.any().is_some_and(|replica| shared.is_learner(replica.id));
+        is_learner && shared.finds_lease().await
+    })
+    .await;
+
+    machines.stop(0).await;
+    let refuses_writes = async || store.status().await.expect("answers").refuses_writes;
+    until("the lapse is reported", refuses_writes).await;
+    assert!(!store.answers(), "it has no voter");
+
+    // Another process tells of a newer membership, from which the learner may have been removed.
+    *shared.voters.lock() = Some((u64::MAX, BTreeSet::new()));
+    until("it no longer speaks for the lease", async || !refuses_writes().await).await;
+    disk.wake();
+    for number in 1..3 {
+        machines.stop(number).await;
+    }
+}
+
 /// Elections never time out here, so the next leader is the replica that was asked to lead.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_process_that_ends_hands_over_and_comes_back_as_a_follower() {
