@@ -6,6 +6,7 @@
 
 mod budget;
 mod buffers;
+pub mod copy_id;
 mod cutter;
 pub mod digest;
 mod distance;

@@ -15,12 +15,12 @@ use futures::future::join_all;
 use net::{Frame, ShardError, ShardHeader, ShardId, ShardWriter};
 use tracing::warn;
 use types::limits::{FRAME_BYTES, SHARD_FILE_MIN_BYTES};
-use types::{BlobId, BucketId, CopyId, DriveId};
+use types::{BlobId, BucketId, DriveId};
 
 use super::budget::Held;
 use super::fetch::Fetcher;
 use super::states::SLOW_ROUND_TRIP;
-use super::{BlobStore, Inner, OnDamage, ShardCopy, StoredBlob, VoidQueue};
+use super::{BlobStore, Inner, OnDamage, ShardCopy, StoredBlob, VoidQueue, copy_id};
 use crate::error::ReadError;
 
 /// Bytes of a blob that are read at once, however small the budget is.
@@ -147,7 +147,7 @@ impl BlobStore {
         let shape = BlobShape { geometry: blob.geometry, len: blob.len };
         let codec = store.codec(blob.geometry, blob.matrix);
         let new = wanted.iter().map(|&(index, drive)| {
-            let copy = CopyId::new(store.runtime.entropy.nonzero_u64());
+            let copy = copy_id::rebuilt(&*store.runtime.entropy);
             (ShardId { blob: blob.id, index, copy }, drive)
         });
         let create = |(id, drive): (ShardId, DriveId)| {

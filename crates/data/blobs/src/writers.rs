@@ -11,11 +11,11 @@ use futures::stream::FuturesUnordered;
 use net::{ShardError, ShardHeader, ShardId, ShardTransport, ShardWriter};
 use runtime::Clock;
 use tracing::{error, warn};
-use types::{BlobId, BucketId, CopyId, DriveId};
+use types::{BlobId, BucketId, DriveId};
 
 use super::cutter::Batch;
 use super::drives::Choice;
-use super::{BlobSpec, Inner, ShardCopy, VoidCopy};
+use super::{BlobSpec, Inner, ShardCopy, VoidCopy, copy_id};
 use crate::error::{BodyError, StoreError};
 use crate::spans::ShardWrite;
 use crate::under_way::ListedWrite;
@@ -227,7 +227,7 @@ impl<'a> Writers<'a> {
     }
 
     fn new_shard(&self, index: u8, drive: DriveId) -> Shard {
-        let copy = CopyId::new(self.store.runtime.entropy.nonzero_u64());
+        let copy = copy_id::original(&*self.store.runtime.entropy);
         let state = State::New(ShardWrite::begin(drive, index));
         Shard { id: ShardId { blob: self.what.blob, index, copy }, drive, state }
     }

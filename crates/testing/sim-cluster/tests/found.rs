@@ -196,3 +196,8 @@ fn a_machine_that_only_some_new_objects_would_need_may_not_stop() {
 fn a_gateway_is_unhealthy_while_the_leader_serves_only_reads() {
     replay(84266);
 }
+
+#[test]
+fn the_copy_of_an_interrupted_move_goes_after_its_blob() {
+    replay(86215);
+}

@@ -3,7 +3,8 @@
 //! A shard without a record is either of a write that has not committed yet, or garbage for ever. It is garbage when
 //! the writer session in its blob's id was ended by a commit before the record was looked up: no batch of that
 //! session could commit afterwards, and records of blobs are made by their own session alone. A session that
-//! is neither listed nor [forgotten](kv::forgotten) says nothing, and neither does age.
+//! is neither listed nor [forgotten](kv::forgotten) says nothing, and neither does age. A rebuilt copy need not wait for the
+//! session's end: its blob had a record, which has been collected.
 //!
 //! A shard whose record exists and does not name it is the rest of a repair: one that failed, or one that replaced it.
 //! It is not deleted, but filed, in a batch that raises the revision of the blob's record: a repair that was about
@@ -12,9 +13,10 @@
 
 use std::collections::HashMap;
 
+use blobs::copy_id;
 use kv::forgotten::is_forgotten;
 use kv::{Batch, Guard, Key, Write};
-use net::ShardHeader;
+use net::{ShardHeader, ShardId};
 use object_records::blob::{self, Blob};
 use object_records::garbage::{self, Candidate, Garbage};
 use object_records::{CopyPlace, Home, Record as _};
@@ -73,7 +75,7 @@ impl OrphanJudge {
         let key = blob::key(home, blob);
         let found = engine.inner.kv.get(&key).await?;
         let Some(found) = found else {
-            if !self.on || !self.stays_absent(&key, blob.session).await? {
+            if !self.on || !self.stays_absent(&key, header.id).await? {
                 return Ok(Orphan::Kept);
             }
             return Ok(match engine.inner.carrier.delete(drive, header.id).await {
@@ -108,10 +110,11 @@ impl OrphanJudge {
         })
     }
 
-    /// Whether `writer` can never commit the record at `key`, which a look-up has just not found.
-    async fn stays_absent(&self, key: &Key, writer: SessionId) -> Result<bool, Failure> {
+    /// Whether the writer of the shard's blob can never commit the record at `key`, which a look-up has just not found.
+    async fn stays_absent(&self, key: &Key, shard: ShardId) -> Result<bool, Failure> {
+        let writer = shard.blob.session;
         if let Some(has_ended) = self.sessions.get(&writer) {
-            return Ok(*has_ended);
+            return Ok(*has_ended || copy_id::is_rebuilt(shard.copy));
         }
         // The proof of the end must precede the look-up, so that is repeated.
         let kv = &*self.engine.inner.kv;

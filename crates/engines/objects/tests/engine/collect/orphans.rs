@@ -43,6 +43,35 @@ async fn orphans_go_when_their_session_has_ended() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_rebuilt_copy_of_a_collected_blob_goes_while_the_writer_lives() {
+    let world = World::new().await;
+    world.put("a", &bytes(LARGE, 1)).await;
+    let (_, written) = the_blob(&world).await;
+    let blob = written.location.id;
+    let lost = written.location.copies[0];
+    let lost_id = ShardId { blob, index: lost.index, copy: lost.copy };
+    world.carrier.delete(lost.drive, lost_id).await.expect("deleted");
+    crate::repair::Crew::of(&world.engine).sweep().await;
+
+    // The rebuilt copy and an original each get a twin that no record names, as a killed process leaves one.
+    let (_, repaired) = the_blob(&world).await;
+    let copies = repaired.location.copies;
+    assert_ne!(copies[0].copy, lost.copy);
+    for place in &copies[..2] {
+        let id = ShardId { blob, index: place.index, copy: place.copy };
+        let header = world.carrier.header(place.drive, id).await.expect("a header");
+        let frames = world.carrier.read(place.drive, id, 0, 64).await.expect("frames");
+        write_shard(&world, copies[2].drive, header, frames).await;
+    }
+    assert!(world.delete("a").await);
+    collect(&world.engine).await;
+
+    assert_eq!(judge_all(&world, &world.engine).await, [Orphan::Deleted, Orphan::Kept]);
+    let left = strays(&world).await;
+    assert_eq!(left.iter().map(|(_, header)| header.id.copy).collect::<Vec<_>>(), [copies[1].copy]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn copies_that_no_record_names_are_filed_and_raise_its_revision() {
     let world = World::new().await;
     let content = bytes(LARGE, 1);
