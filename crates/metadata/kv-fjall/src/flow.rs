@@ -241,6 +241,7 @@ mod tests {
     fn open_with(dir: &Path, names: &[&str], durability: Durability) -> (Library, Vec<Space>) {
         let keyspaces: Vec<_> = names.iter().map(|name| (*name, MEMTABLE_BYTES)).collect();
         let settings = Settings {
+            if_absent: crate::IfAbsent::Create,
             cache_bytes: 1 << 20,
             threads: 1,
             durability,

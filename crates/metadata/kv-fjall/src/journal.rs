@@ -28,9 +28,9 @@ use kv::KvError;
 use runtime::disk::{Disk, File};
 use twox_hash::XxHash3_64;
 
-use super::Durability;
 use super::layout::{self, Stage};
 use super::record::damaged;
+use super::{Durability, IfAbsent};
 
 const START: u8 = 1;
 const ITEM: u8 = 2;
@@ -329,6 +329,7 @@ pub(super) fn prepare(
     dir: &Path,
     durability: Durability,
     keyspaces: usize,
+    if_absent: IfAbsent,
 ) -> Result<(), KvError> {
     let found = journals(disk, dir).map_err(unchecked)?;
     let inspected = inspect_all(disk, &found, durability)?;
@@ -336,8 +337,12 @@ pub(super) fn prepare(
         newest: found.last().map(|(number, _)| *number),
         have_batches: inspected.iter().any(|journal| journal.findings.valid_len > 0),
     };
-    if layout::check(disk, dir, &seen, keyspaces)? == Stage::Begun {
-        return mend_creation(disk, dir).map_err(unchecked);
+    match (layout::check(disk, dir, &seen, keyspaces)?, if_absent) {
+        (Stage::Absent | Stage::Begun, IfAbsent::Refuse) => {
+            return Err(layout::missing(dir, KEYSPACES_DIR));
+        }
+        (Stage::Begun, IfAbsent::Create) => return mend_creation(disk, dir).map_err(unchecked),
+        (Stage::Absent | Stage::Made, _) => {}
     }
     for Inspected { path, file, findings } in &inspected {
         if findings.torn {
@@ -414,7 +419,7 @@ mod tests {
         ];
         for (what, content, expected) in torn {
             std::fs::write(&journal, content).expect("writes");
-            prepare(&RealDisk, dir.path(), Durability::EachBatch, 1).expect(what);
+            prepare(&RealDisk, dir.path(), Durability::EachBatch, 1, IfAbsent::Create).expect(what);
             assert_eq!(count(dir.path()), expected, "{what}");
         }
     }
@@ -434,7 +439,8 @@ mod tests {
             }
             batch.commit().expect("commits");
         }
-        prepare(&RealDisk, dir.path(), Durability::EachBatch, 1).expect("is whole");
+        prepare(&RealDisk, dir.path(), Durability::EachBatch, 1, IfAbsent::Create)
+            .expect("is whole");
         assert_eq!(count(dir.path()), 66);
     }
 
@@ -444,7 +450,8 @@ mod tests {
         let (mut bytes, ends) = written(dir.path());
         bytes[ends[0] + 100..ends[0] + 4000].fill(0);
         std::fs::write(dir.path().join("0.jnl"), bytes).expect("writes");
-        prepare(&RealDisk, dir.path(), Durability::OnPersist, 1).expect("cuts it off");
+        prepare(&RealDisk, dir.path(), Durability::OnPersist, 1, IfAbsent::Create)
+            .expect("cuts it off");
         assert_eq!(count(dir.path()), 4);
     }
 
@@ -456,7 +463,8 @@ mod tests {
             let mut bytes = bytes.clone();
             bytes[at] ^= 0x10;
             std::fs::write(dir.path().join("0.jnl"), &bytes).expect("writes");
-            let refused = prepare(&RealDisk, dir.path(), Durability::EachBatch, 1);
+            let refused =
+                prepare(&RealDisk, dir.path(), Durability::EachBatch, 1, IfAbsent::Create);
             assert!(matches!(refused, Err(KvError::Corrupt(_))), "byte {at}: {refused:?}");
         }
     }
@@ -471,7 +479,8 @@ mod tests {
             lens.iter().for_each(|len| content.extend(&last[..*len]));
             content.extend(last);
             std::fs::write(dir.path().join("0.jnl"), content).expect("writes");
-            prepare(&RealDisk, dir.path(), Durability::EachBatch, 1).expect("cuts it off");
+            prepare(&RealDisk, dir.path(), Durability::EachBatch, 1, IfAbsent::Create)
+                .expect("cuts it off");
             assert_eq!(count(dir.path()), 8, "{lens:?}");
         }
     }
@@ -489,7 +498,8 @@ mod tests {
             ("a lost page", [first, &third[..900], &BLANK, third]),
         ] {
             std::fs::write(dir.path().join("0.jnl"), pieces.concat()).expect("writes");
-            let refused = prepare(&RealDisk, dir.path(), Durability::EachBatch, 1);
+            let refused =
+                prepare(&RealDisk, dir.path(), Durability::EachBatch, 1, IfAbsent::Create);
             assert!(matches!(refused, Err(KvError::Corrupt(_))), "{what}: {refused:?}");
         }
     }
@@ -502,11 +512,11 @@ mod tests {
         std::fs::write(dir.path().join("0.jnl"), torn).expect("writes");
         std::fs::write(dir.path().join("1.jnl"), &bytes[ends[1]..]).expect("writes");
         assert!(matches!(
-            prepare(&RealDisk, dir.path(), Durability::EachBatch, 1),
+            prepare(&RealDisk, dir.path(), Durability::EachBatch, 1, IfAbsent::Create),
             Err(KvError::Corrupt(_))
         ));
         std::fs::write(dir.path().join("1.jnl"), [0; 5000]).expect("writes");
-        prepare(&RealDisk, dir.path(), Durability::EachBatch, 1)
+        prepare(&RealDisk, dir.path(), Durability::EachBatch, 1, IfAbsent::Create)
             .expect("the end of the last write was torn");
         assert_eq!(count(dir.path()), 4);
     }
@@ -520,7 +530,8 @@ mod tests {
             if let Some(version) = version {
                 std::fs::write(dir.path().join(VERSION_FILE), version).expect("writes");
             }
-            prepare(&RealDisk, dir.path(), Durability::EachBatch, 1).expect("mends");
+            prepare(&RealDisk, dir.path(), Durability::EachBatch, 1, IfAbsent::Create)
+                .expect("mends");
             assert_eq!(count(dir.path()), 0);
         }
     }

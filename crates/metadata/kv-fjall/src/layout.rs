@@ -30,9 +30,11 @@ const LIST: u64 = 0;
 /// How far the making of a store has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
+    /// Nothing at all is there.
+    Absent,
     /// There is no keyspace yet: what is there is left over from a start that was interrupted.
     Begun,
-    /// There are keyspaces, or nothing at all is there.
+    /// There are keyspaces.
     Made,
 }
 
@@ -71,7 +73,7 @@ pub(super) fn check(
         return match (begun, held_something) {
             (_, true) => Err(missing(dir, KEYSPACES_DIR)),
             (true, false) => Ok(Stage::Begun),
-            (false, false) => Ok(Stage::Made),
+            (false, false) => Ok(Stage::Absent),
         };
     }
     if !has_version {
@@ -124,7 +126,7 @@ fn read(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn missing(dir: &Path, what: &str) -> KvError {
+pub(super) fn missing(dir: &Path, what: &str) -> KvError {
     damaged(&format!(
         "the store in {} lacks {what} and is not opened, for the rest would be taken for left over and removed; \
          nothing was changed",

@@ -136,8 +136,19 @@ pub enum Durability {
     OnPersist,
 }
 
+/// What an opening does if it finds no database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IfAbsent {
+    /// It creates one.
+    Create,
+    /// It fails. For a database that is known to exist, whose unmounted drive would otherwise yield an empty one.
+    Refuse,
+}
+
 /// How a database is opened.
 pub struct Settings<'a> {
+    /// What happens if there is none.
+    pub if_absent: IfAbsent,
     /// Memory for cached blocks, in bytes. Cached point reads take half as much in addition.
     pub cache_bytes: u64,
     /// Threads that write tables out and merge them.
@@ -192,9 +203,20 @@ impl Library {
         dir: &Path,
         settings: &Settings<'_>,
     ) -> Result<(Self, Vec<Space>), KvError> {
-        disk.create_dir_all(dir).map_err(|e| io_failure("make", dir, &e))?;
+        match settings.if_absent {
+            IfAbsent::Create => {
+                disk.create_dir_all(dir).map_err(|e| io_failure("make", dir, &e))?
+            }
+            IfAbsent::Refuse => drop(disk.list(dir).map_err(|e| io_failure("open", dir, &e))?),
+        }
         check_closed(&**disk, dir)?;
-        journal::prepare(&**disk, dir, settings.durability, settings.keyspaces.len())?;
+        journal::prepare(
+            &**disk,
+            dir,
+            settings.durability,
+            settings.keyspaces.len(),
+            settings.if_absent,
+        )?;
         // The library asserts in places where files are not as they should be.
         let open = std::panic::AssertUnwindSafe(|| Self::open_files(disk, dir, settings));
         let opened = std::panic::catch_unwind(open);

@@ -114,6 +114,7 @@ mod tests {
         const TABLE_BYTES: u64 = 16 << 10;
         let dir = tempfile::tempdir().expect("a directory");
         let settings = Settings {
+            if_absent: crate::IfAbsent::Create,
             cache_bytes: 1 << 20,
             threads: 1,
             durability: Durability::OnPersist,

@@ -352,6 +352,7 @@ mod tests {
         fn new(count: u32) -> Self {
             let dir = tempfile::tempdir().expect("a directory");
             let settings = Settings {
+                if_absent: crate::IfAbsent::Create,
                 cache_bytes: MIB,
                 threads: 1,
                 durability: Durability::OnPersist,

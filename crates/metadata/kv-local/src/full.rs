@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use kv::KvError;
 use kv::engine::queue::Shut;
+use kv_fjall::IfAbsent;
 use kv_fjall::reader::Shown as _;
 use runtime::Backoff;
 use runtime::disk::Space;
@@ -77,7 +78,8 @@ impl Committer {
         self.store = None;
         shared.release_store();
         let dir = self.room.dir.join("fjall");
-        let (store, recovered) = match Store::open(&self.room.disk, &dir, &self.reopening.options) {
+        let opened = Store::open(&self.room.disk, &dir, &self.reopening.options, IfAbsent::Refuse);
+        let (store, recovered) = match opened {
             Ok(opened) => opened,
             Err(error) => {
                 tracing::warn!(%error, "the metadata store cannot be opened again yet");

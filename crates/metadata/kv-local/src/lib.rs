@@ -49,7 +49,7 @@ use kv::{
 };
 use kv_fjall::reader::{Shown as _, Snapshots};
 use kv_fjall::reads::{Extent, ReadPool, disk_hangs};
-use kv_fjall::{Reclaimer, View};
+use kv_fjall::{IfAbsent, Reclaimer, View};
 use parking_lot::{Mutex, RwLock};
 use runtime::disk::{Disk, RealDisk};
 use runtime::{BlockingPool, Clock, Runtime, Thread, spawn_essential, timeout};
@@ -206,7 +206,19 @@ impl Lsm {
     /// [`KvError::Unavailable`] when another process (or this one) has it open or the disk fails,
     /// [`KvError::Corrupt`] when what is there does not verify or is of a newer format.
     pub fn open(dir: &Path, runtime: Runtime, options: LsmOptions) -> Result<Arc<Self>, KvError> {
-        Self::open_on(Arc::new(RealDisk), dir, runtime, options)
+        Self::open_on(Arc::new(RealDisk), dir, runtime, options, IfAbsent::Create)
+    }
+
+    /// Opens a store that is known to exist. It creates none, as [`Self::open`] would in an empty mount point.
+    ///
+    /// # Errors
+    /// As [`Self::open`], and when there is no store.
+    pub fn open_existing(
+        dir: &Path,
+        runtime: Runtime,
+        options: LsmOptions,
+    ) -> Result<Arc<Self>, KvError> {
+        Self::open_on(Arc::new(RealDisk), dir, runtime, options, IfAbsent::Refuse)
     }
 
     fn open_on(
@@ -214,11 +226,14 @@ impl Lsm {
         dir: &Path,
         runtime: Runtime,
         options: LsmOptions,
+        if_absent: IfAbsent,
     ) -> Result<Arc<Self>, KvError> {
         let failed = |what: &str, e: std::io::Error| {
             KvError::Unavailable(format!("cannot {what} {}: {e}", dir.display()))
         };
-        disk.create_dir_all(dir).map_err(|e| failed("make", e))?;
+        if if_absent == IfAbsent::Create {
+            disk.create_dir_all(dir).map_err(|e| failed("make", e))?;
+        }
         let lock = disk.lock(&dir.join("lock")).map_err(|e| match e.kind() {
             std::io::ErrorKind::WouldBlock => KvError::Unavailable(format!(
                 "{} is in use by another process: stop that one, or use another directory",
@@ -226,7 +241,7 @@ impl Lsm {
             )),
             _ => failed("lock", e),
         })?;
-        let (store, recovered) = Store::open(&disk, &dir.join("fjall"), &options)?;
+        let (store, recovered) = Store::open(&disk, &dir.join("fjall"), &options, if_absent)?;
         let reads = ReadPool::new(runtime.clock.clone());
         let shared = Arc::new(Shared {
             clock: runtime.clock.clone(),

@@ -10,7 +10,7 @@ use kv_fjall::record::{
     decode_outcome, decode_session, encode_outcome, encode_session, encode_value, outcome_key,
     session_key,
 };
-use kv_fjall::{Batch, Durability, Library, Settings, Space, View};
+use kv_fjall::{Batch, Durability, IfAbsent, Library, Settings, Space, View};
 use runtime::disk::Disk;
 use types::Revision;
 
@@ -41,10 +41,12 @@ impl Store {
         disk: &Arc<dyn Disk>,
         dir: &Path,
         options: &LsmOptions,
+        if_absent: IfAbsent,
     ) -> Result<(Self, Recovered), KvError> {
         let memtable_bytes = options.memtable_bytes;
         let keyspaces = [("data", memtable_bytes), ("meta", memtable_bytes.min(8 << 20))];
         let settings = Settings {
+            if_absent,
             cache_bytes: options.cache_bytes,
             // Of two, the first would spin while the second merges tables.
             threads: 1,
@@ -56,13 +58,13 @@ impl Store {
         let [data, meta] = <[Space; 2]>::try_from(spaces)
             .map_err(|_| damaged("the library does not give what it was asked for"))?;
         let store = Self { library, data, meta };
-        store.check_format()?;
+        store.check_format(if_absent)?;
         store.check_whole(dir)?;
         let recovered = store.recover()?;
         Ok((store, recovered))
     }
 
-    fn check_format(&self) -> Result<(), KvError> {
+    fn check_format(&self, if_absent: IfAbsent) -> Result<(), KvError> {
         match self.meta.get(FORMAT_KEY)? {
             Some(found) if found == FORMAT => Ok(()),
             Some(found) if found.starts_with(&FORMAT[..4]) => Err(damaged(&format!(
@@ -70,6 +72,8 @@ impl Store {
                 found, FORMAT
             ))),
             Some(_) => Err(damaged("the format record is not one")),
+            // The library creates a database by itself if the drive leaves at the last moment.
+            None if if_absent == IfAbsent::Refuse => Err(damaged("the store has no format record")),
             None if self.data.is_empty()? => {
                 let mut batch = self.batch();
                 batch.inner.insert(&self.meta, FORMAT_KEY, FORMAT);

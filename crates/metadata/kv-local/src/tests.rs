@@ -11,7 +11,7 @@ use bytes::Bytes;
 use kv::{Direction, Guard, Write, decode_counter};
 use kv_testing::linear;
 use runtime::SimClock;
-use runtime::disk::{Interposed, Interposer, Space};
+use runtime::disk::{Call, Interposed, Interposer, Space};
 use types::ErrorKind;
 
 use super::*;
@@ -294,6 +294,67 @@ async fn a_store_that_found_no_room_is_opened_again_in_place() {
     assert_eq!(counter(&open(dir.path())).await, 5);
 }
 
+/// Counts how often the library's directory is looked for in vain.
+#[derive(Default)]
+struct Misses(AtomicU64);
+
+impl Interposer for Misses {
+    fn intercept<T>(
+        &self,
+        _: Call,
+        path: &Path,
+        inner: impl FnOnce() -> std::io::Result<T>,
+    ) -> std::io::Result<T> {
+        let is_missing = path.ends_with("fjall") && !path.exists();
+        let answer = inner();
+        self.0.fetch_add(u64::from(is_missing), Ordering::SeqCst);
+        answer
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_that_found_no_room_waits_for_its_drive() {
+    let root = tempfile::tempdir().expect("a directory");
+    let dir = root.path().join("drive");
+    let away = root.path().join("away");
+    let misses = Arc::new(Misses::default());
+    let disk = Interposed::new(RealDisk, misses.clone());
+    let store = Lsm::open_on(disk, &dir, Runtime::real(), LsmOptions::default(), IfAbsent::Create)
+        .expect("opens");
+    store.open_session(SESSION, "test", UnixMillis(5)).await.expect("a session");
+    must(&store, 1, add(1)).await;
+    std::fs::rename(&dir, &away).expect("leaves");
+    misses.0.store(0, Ordering::SeqCst);
+    store.shared.queue.shut(Shut::Full("made to fail".to_owned()));
+    let clock = Runtime::real().clock;
+    let deadline = clock.monotonic() + DEADLINE;
+    while store.shared.store.lock().is_some() || misses.0.load(Ordering::SeqCst) == 0 {
+        assert!(clock.monotonic() < deadline, "it does not wait for its drive");
+        clock.sleep(Duration::from_millis(10)).await;
+    }
+    assert!(!dir.exists(), "a store was created in the mount point");
+    std::fs::rename(&away, &dir).expect("returns");
+    while !matches!(store.commit(id(2), add(1)).await, Ok(Outcome::Committed(_))) {
+        assert!(clock.monotonic() < deadline, "it is not opened again");
+        clock.sleep(Duration::from_millis(10)).await;
+    }
+    assert_eq!(counter(&store).await, 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_that_should_exist_is_never_created() {
+    let root = tempfile::tempdir().expect("a directory");
+    let dir = root.path().join("kv");
+    let open_existing = || Lsm::open_existing(&dir, Runtime::real(), LsmOptions::default());
+    for missing in [dir.clone(), dir.join("fjall")] {
+        assert!(matches!(open_existing(), Err(KvError::Unavailable(_))));
+        std::fs::create_dir(missing).expect("was not created");
+    }
+    assert!(matches!(open_existing(), Err(KvError::Corrupt(_))));
+    must(&*open_new(&dir).await, 1, add(1)).await;
+    assert_eq!(counter(&open_existing().expect("opens")).await, 1);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_panic_of_the_commit_thread_hangs_nobody() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -324,7 +385,8 @@ async fn a_nearly_full_disk_takes_only_what_removes_something() {
     let disk = Arc::new(SmallDisk { available: AtomicU64::new(1 << 40) });
     let options = LsmOptions { reserve_bytes: 4000, ..LsmOptions::default() };
     let small = Interposed::new(RealDisk, disk.clone());
-    let store = Lsm::open_on(small, dir.path(), Runtime::real(), options).expect("opens");
+    let store =
+        Lsm::open_on(small, dir.path(), Runtime::real(), options, IfAbsent::Create).expect("opens");
     store.open_session(SESSION, "", UnixMillis(0)).await.expect("a session");
     let mut delete = Batch::default();
     delete.write(Write::Delete(key("/a"))).write(Write::Add(key("/counter"), 1));

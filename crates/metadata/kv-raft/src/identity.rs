@@ -212,13 +212,20 @@ pub(super) fn lock_path(dir: &Path) -> PathBuf {
 
 /// Takes the lock of a replica's directory, which is made if need be.
 pub(super) fn lock(disk: &dyn Disk, dir: &Path) -> Result<Box<dyn Lock>, Refusal> {
-    let unreadable =
-        |error: io::Error| Refusal::Unreadable { dir: dir.to_owned(), why: error.to_string() };
-    disk.create_dir_all(dir).map_err(unreadable)?;
-    disk.lock(&dir.join(LOCK)).map_err(|error| match error.kind() {
+    disk.create_dir_all(dir).map_err(|error| unreadable(dir, &error))?;
+    lock_existing(disk, dir)
+}
+
+/// Takes the lock of a directory that must be there, so that nothing is created in an empty mount point.
+pub(super) fn lock_existing(disk: &dyn Disk, dir: &Path) -> Result<Box<dyn Lock>, Refusal> {
+    disk.lock(&lock_path(dir)).map_err(|error| match error.kind() {
         io::ErrorKind::WouldBlock => Refusal::InUse { dir: dir.to_owned() },
-        _ => unreadable(error),
+        _ => unreadable(dir, &error),
     })
+}
+
+fn unreadable(dir: &Path, error: &io::Error) -> Refusal {
+    Refusal::Unreadable { dir: dir.to_owned(), why: error.to_string() }
 }
 
 /// What a replica knows of the others: the last committed entry that each has acknowledged, by index.

@@ -47,7 +47,7 @@ impl StoppedReplica {
         let Found::Replica(identity) = identity::read_at(place, cluster, None) else {
             return Err(unavailable(format!("{} holds no replica of this cluster", dir.display())));
         };
-        let _lock = identity::lock(&*disk, dir).map_err(unavailable)?;
+        let _lock = identity::lock_existing(&*disk, dir).map_err(unavailable)?;
         let machine =
             Machine::open_fjall(disk.clone(), dir, runtime, MachineOptions::new(cluster))?;
         let (applied, stored) = (machine.handle().applied().index(), machine.membership());

@@ -33,7 +33,7 @@ pub(super) async fn force_from(
         }
     };
     off_the_runtime(|| {
-        let _lock = identity::lock(&*place.disk, &place.dir).map_err(unavailable)?;
+        let _lock = identity::lock_existing(&*place.disk, &place.dir).map_err(unavailable)?;
         let options = MachineOptions::new(cluster);
         let (disk, dir) = (place.disk.clone(), &place.dir);
         let machine = Machine::open_fjall(disk.clone(), dir, &runtime, options)?;

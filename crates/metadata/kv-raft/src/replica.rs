@@ -4,6 +4,7 @@
 //! is set aside, and never votes again.
 
 mod answers;
+mod files;
 
 use std::io;
 use std::sync::Arc;
@@ -11,7 +12,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use kv::KvError;
 use kv::engine::{Headroom, headroom};
 use kv_fjall::Reclaimer;
 use openraft::async_runtime::watch::WatchReceiver as _;
@@ -22,13 +22,14 @@ use runtime::disk::{Lock, Space};
 use runtime::{Clock, Runtime, Thread, off_the_runtime};
 
 use self::answers::CONTRADICTED;
+use self::files::Files;
 use super::census::Running;
 use super::fence::Fence;
 use super::identity::{self, Found, Identity};
 use super::ids::{HistoryId, ReplicaId};
 use super::lease;
-use super::log::{Log, LogError, LogOptions, LogStore, OpenError, State, entry_id, stamp};
-use super::machine::{self, Cause, Failure, Machine, MachineHandle, MachineOptions};
+use super::log::{Log, LogError, LogOptions, LogStore, stamp};
+use super::machine::{self, Cause, Failure, Machine, MachineHandle};
 use super::network::Network;
 use super::options::{Place, RaftOptions};
 use super::reads::LATE;
@@ -171,6 +172,10 @@ pub(super) fn make(setup: &Setup, place: &Place) -> Result<Identity, String> {
         format!("cannot make the {what} of a metadata replica in {}: {why}", place.dir.display())
     };
     let _lock = identity::lock(&*place.disk, &place.dir).map_err(|refusal| refusal.to_string())?;
+    // The caller may have looked while the drive was away.
+    if setup.found_at(place) != Found::Nothing {
+        return Err(failed("directory", "one is there already, and was left as it is".to_owned()));
+    }
     // The identity comes last: what is there without one is of an attempt that ended, and is made anew.
     clear_unfinished(place).map_err(|e| failed("directory", e.to_string()))?;
     let log = Log::create(
@@ -203,104 +208,12 @@ fn clear_unfinished(place: &Place) -> io::Result<()> {
     Ok(())
 }
 
-fn open_machine(setup: &Setup, place: &Place) -> Result<Machine, KvError> {
-    let options = MachineOptions {
-        cache_bytes: setup.options.cache_bytes,
-        memtable_bytes: setup.options.memtable_bytes,
-        table_bytes: setup.options.table_bytes,
-        snapshot_entries: setup.options.snapshot_entries,
-        held_bytes: setup.options.held_bytes,
-        ..MachineOptions::new(&setup.cluster)
-    };
-    match &setup.options.volatile {
-        Some(volatile) => Machine::memory(&volatile.place(&place.dir), &setup.runtime, options),
-        None => Machine::open_fjall(place.disk.clone(), &place.dir, &setup.runtime, options),
-    }
-}
-
 /// The last applied entry that a log has when it opens, and the term since which it has it at the latest.
 fn committed_in(log: &Log, machine: &MachineHandle) -> Option<(u64, u64)> {
     let state = log.state();
     let last = state.last?;
     let voted = state.vote.map_or(0, |vote| vote.term);
     Some((machine.applied().index()?.min(last.index), voted.max(last.term)))
-}
-
-/// Opens log and records, and looks whether they are all that they should be. Blocks.
-fn open_files(
-    setup: &Setup,
-    place: &Place,
-    identity: &Identity,
-) -> Result<(Log, Machine), NotOpened> {
-    let dir = place.dir.join("log");
-    let disk = place.disk.clone();
-    let opened = Log::open(
-        disk,
-        &setup.runtime,
-        &dir,
-        stamp(&identity.cluster, identity.id),
-        LogOptions::default(),
-    );
-    let log = opened.map_err(|error| match error {
-        OpenError::Io { .. }
-        | OpenError::Full { .. }
-        | OpenError::InUse { .. }
-        | OpenError::Newer { .. } => NotOpened::Refused(error.to_string()),
-        other => NotOpened::Lost(other.to_string()),
-    })?;
-    let state = log.state();
-    let last = state.last.map(|last| last.index);
-    if setup.fence.ends(identity.id, &setup.fence.known(identity.id), last) {
-        let known = setup.fence.committed_of(identity.id).unwrap_or(0);
-        let refusal = identity::Refusal::Older { dir: place.dir.clone(), found: last, known };
-        return Err(NotOpened::Lost(refusal.to_string()));
-    }
-    let machine = open_machine(setup, place).map_err(|error| match error {
-        KvError::Corrupt(_) => NotOpened::Lost(error.to_string()),
-        other => NotOpened::Refused(other.to_string()),
-    })?;
-    let applied = machine.handle().applied().index();
-    if let Some(purged) = state.purged.filter(|purged| applied < Some(purged.index)) {
-        return Err(NotOpened::Lost(format!(
-            "the records in {} are missing or older than the log, which begins behind entry {}",
-            place.dir.display(),
-            purged.index
-        )));
-    }
-    match_up(&log, &machine.handle())?;
-    Ok((log, machine))
-}
-
-/// Makes sure that the log and the records go together. The records may be ahead: the library applies what a majority
-/// has, before this disk has it. All of that is committed, so the library lets the log go on behind it; but nothing in
-/// the log could make these records again, and so they are made durable first. What both have must be the same: what
-/// was cut off the log was gone before anything else was applied, unless the disk has lied.
-fn match_up(log: &Log, machine: &MachineHandle) -> Result<(), NotOpened> {
-    let Some(applied) = machine.applied().log_id.map(|id| entry_id(&id)) else { return Ok(()) };
-    let State { last, purged, .. } = log.state();
-    let ends_before = last.is_none_or(|last| last.index < applied.index);
-    let agrees = if ends_before {
-        last.is_none_or(|last| last.term <= applied.term)
-    } else if purged.is_some_and(|purged| applied.index <= purged.index) {
-        purged == Some(applied)
-    } else {
-        let found = log.read(applied.index..applied.index + 1, 0);
-        let found = found.map_err(|error| match error {
-            LogError::Damaged { .. } => NotOpened::Lost(error.to_string()),
-            other => NotOpened::Refused(other.to_string()),
-        })?;
-        found.first().is_some_and(|entry| entry.id == applied)
-    };
-    if !agrees {
-        let (dir, index) = (log.dir().display(), applied.index);
-        return Err(NotOpened::Lost(format!(
-            "the log in {dir} contradicts the records at entry {index}"
-        )));
-    }
-    if ends_before {
-        machine.persist().map_err(|error| NotOpened::Refused(error.to_string()))?;
-    }
-    Ok(())
 }
 
 impl Replica {
@@ -331,12 +244,7 @@ impl Replica {
     ) -> Result<Arc<Self>, NotOpened> {
         let id = identity.id;
         let refused = NotOpened::Refused;
-        let opened: Result<_, NotOpened> = off_the_runtime(|| {
-            let lock = identity::lock(&*place.disk, &place.dir);
-            let lock = lock.map_err(|refusal| NotOpened::Refused(refusal.to_string()))?;
-            Ok((lock, open_files(setup, place, identity)?))
-        });
-        let (lock, (log, machine)) = opened?;
+        let Files { lock, log, machine } = off_the_runtime(|| files::open(setup, place, identity))?;
         let log = Arc::new(log);
         let handle = machine.handle();
         let announced = Arc::<AtomicU64>::default();
@@ -653,77 +561,5 @@ async fn snapshots_when_due(library: Library, machine: MachineHandle, clock: Arc
             return;
         }
         clock.sleep(SNAPSHOT_PAUSE).await;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::path::PathBuf;
-
-    use openraft::EntryPayload;
-    use runtime::disk::SimDisk;
-    use types::{DriveId, NodeId};
-
-    use super::super::log::{Entry, Vote};
-    use super::super::options::Volatile;
-    use super::super::types as library;
-    use super::super::{Paths, build};
-    use super::*;
-
-    fn at((term, index): (u64, u64)) -> library::LogId {
-        let leader_id = library::Vote::new(term, ReplicaId::from(7)).leader_id;
-        library::LogId { leader_id, index }
-    }
-
-    /// Opens a replica with these entries in its log, and records that have applied up to another one.
-    fn opened(log: &[(u64, u64)], applied: (u64, u64)) -> Result<(Log, Machine), NotOpened> {
-        let place = Place {
-            drive: DriveId::new(1),
-            node: NodeId::new(1),
-            dir: PathBuf::from("/replica"),
-            disk: Arc::new(SimDisk::new(64 << 20, 1)),
-        };
-        let mut options = RaftOptions::new("c", vec![place.clone()], 1);
-        options.volatile = Some(Volatile::default());
-        let runtime = Runtime::simulated(1);
-        let paths = Paths::new(&options, HistoryId::from_u64(1).expect("is one"), &runtime);
-        let built = build(options, runtime, paths);
-        let shared = built.expect("is built");
-        let identity = make(&shared.setup, &place).expect("is made");
-        let (files, machine) = open_files(&shared.setup, &place, &identity)?;
-        let vote = Vote { term: 9, leader: identity.id.to_bytes(), committed: false };
-        files.save_vote(vote, Box::new(|_| ())).expect("is taken");
-        let entry = |id: &(u64, u64)| Entry {
-            id: entry_id(&at(*id)),
-            kind: 0,
-            payload: bytes::Bytes::new(),
-        };
-        files.append(log.iter().map(entry).collect(), Box::new(|_| ())).expect("is taken");
-        files.close_blocking();
-        let entry = library::Entry { log_id: at(applied), payload: EntryPayload::Blank };
-        machine.apply_group(vec![entry]).expect("is applied");
-        drop(machine);
-        open_files(&shared.setup, &place, &identity)
-    }
-
-    #[test]
-    fn records_and_log_do_not_contradict_each_other() {
-        let log = [(1, 0), (1, 1), (1, 2), (3, 3)];
-        for applied in [(1, 0), (1, 2), (3, 3), (3, 4), (4, 9)] {
-            let (_, machine) = opened(&log, applied).expect("opens");
-            let status = machine.handle().status();
-            assert_eq!(status.applied.index(), Some(applied.1));
-            let is_ahead = applied.1 > 3;
-            assert_eq!(status.persisted.is_some(), is_ahead, "{applied:?}");
-        }
-        for applied in [(2, 2), (2, 3), (4, 3), (2, 4), (2, 9)] {
-            let refused = opened(&log, applied).map(drop).expect_err("is refused");
-            assert!(
-                matches!(&refused, NotOpened::Lost(why) if why.contains("contradicts")),
-                "{refused:?}"
-            );
-        }
-        let (_, machine) = opened(&[], (2, 5)).expect("opens");
-        assert_eq!(machine.handle().status().persisted, Some(5));
     }
 }

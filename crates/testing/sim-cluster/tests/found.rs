@@ -201,3 +201,8 @@ fn a_gateway_is_unhealthy_while_the_leader_serves_only_reads() {
 fn the_copy_of_an_interrupted_move_goes_after_its_blob() {
     replay(86215);
 }
+
+#[test]
+fn the_only_replica_outlasts_a_drive_that_leaves_while_it_opens() {
+    replay(88335);
+}

@@ -68,7 +68,7 @@ pub async fn metadata_at_rest(
     let store = match survey.choose(wishes, None).map_err(Refusal::Unclear)? {
         Which::Single { .. } if survey.single().is_some() => {
             let options = LsmOptions { snapshot_life: SNAPSHOT_LIFE, ..wishes.memory.single() };
-            let store = Lsm::open(&single_dir(meta), runtime.clone(), options);
+            let store = Lsm::open_existing(&single_dir(meta), runtime.clone(), options);
             Store::Single(store.map_err(|error| Refusal::metadata(meta, error))?)
         }
         Which::Single { .. } | Which::NewReplicas => {

@@ -73,7 +73,7 @@ impl Opener<'_> {
             },
         };
         let store = match which {
-            Which::Single { .. } => self.open_single()?,
+            Which::Single { .. } => self.open_single(&survey)?,
             Which::NewReplicas => self.create_replicas(&names, &seen).await?,
             Which::Replicas { is_sure } => {
                 self.open_replicas(&names, &survey, &seen, is_sure).await?
@@ -99,12 +99,17 @@ impl Opener<'_> {
         Ok(Opened { store, names, former, replica_drives })
     }
 
-    fn open_single(&self) -> anyhow::Result<Store> {
-        self.disk.create_dir_all(self.meta).with_context(|| cannot("make", self.meta))?;
+    fn open_single(&self, survey: &Survey) -> anyhow::Result<Store> {
         let dir = single_dir(self.meta);
-        let store = Lsm::open(&dir, self.runtime.clone(), self.wishes.memory.single())
-            .map_err(|error| Refusal::metadata(self.meta, error))?;
-        Ok(Store::Single(store))
+        let options = self.wishes.memory.single();
+        // A first start that was cut short may have left a part of a store, but nothing that names a cluster.
+        let opened = if survey.single().is_some() && survey.cluster().is_some() {
+            Lsm::open_existing(&dir, self.runtime.clone(), options)
+        } else {
+            self.disk.create_dir_all(self.meta).with_context(|| cannot("make", self.meta))?;
+            Lsm::open(&dir, self.runtime.clone(), options)
+        };
+        Ok(Store::Single(opened.map_err(|error| Refusal::metadata(self.meta, error))?))
     }
 
     /// A first start does not know of a cluster yet: one that was cut short may have recorded it there.

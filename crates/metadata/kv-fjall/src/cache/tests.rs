@@ -27,6 +27,7 @@ impl Store {
     fn open() -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let settings = Settings {
+            if_absent: crate::IfAbsent::Create,
             cache_bytes: 1 << 20,
             threads: 1,
             durability: Durability::OnPersist,

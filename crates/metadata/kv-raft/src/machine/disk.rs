@@ -21,7 +21,7 @@ use kv::engine::{Base as _, Headroom};
 use kv::{Direction, Key, KeyRange, KvError, Page, Versioned};
 use kv_fjall::reader::{Cursor, Show, Shown};
 use kv_fjall::record::damaged;
-use kv_fjall::{Durability, Library, Settings, Space, View};
+use kv_fjall::{Durability, IfAbsent, Library, Settings, Space, View};
 use parking_lot::Mutex;
 use runtime::disk::{Disk, File};
 use serde::{Deserialize, Serialize};
@@ -167,6 +167,9 @@ impl DiskPlace {
         if !numbers.contains(&current) {
             return refused(format!("{CURRENT} names {MACHINE}{current}, which is missing"));
         }
+        if !self.disk.exists(&self.machine(current).join(LIBRARY)).map_err(unreadable)? {
+            return refused(format!("{MACHINE}{current}/{LIBRARY} is missing"));
+        }
         // A machine is marked before it is named.
         match Mark::read(&*self.disk, &self.machine(current)).map_err(unreadable)? {
             Some(Mark { write: 1.., .. }) => Ok(()),
@@ -175,12 +178,21 @@ impl DiskPlace {
         }
     }
 
-    fn open_machine(&self, number: u64) -> Result<Arc<DiskStore>, KvError> {
+    fn open_machine(&self, number: u64, if_absent: IfAbsent) -> Result<Arc<DiskStore>, KvError> {
         let dir = self.machine(number);
         let broken = |e: io::Error| failed("open", &dir, &e);
-        self.disk.create_dir_all(&dir).map_err(broken)?;
-        let mark = Mark::open(&*self.disk, &dir).map_err(broken)?;
+        let mark = match if_absent {
+            IfAbsent::Create => {
+                self.disk.create_dir_all(&dir).map_err(broken)?;
+                Mark::open(&*self.disk, &dir).map_err(broken)?
+            }
+            IfAbsent::Refuse => {
+                let mark = Mark::read(&*self.disk, &dir).map_err(broken)?;
+                mark.ok_or_else(|| broken(io::ErrorKind::NotFound.into()))?
+            }
+        };
         let settings = Settings {
+            if_absent,
             cache_bytes: self.settings.cache_bytes,
             threads: self.settings.threads,
             durability: Durability::OnPersist,
@@ -210,12 +222,11 @@ impl DiskPlace {
 
 impl MachinePlace for DiskPlace {
     fn open(&self) -> Result<Arc<dyn MachineStore>, KvError> {
-        self.disk.create_dir_all(&self.dir).map_err(|e| failed("make", &self.dir, &e))?;
         let current = self.current()?;
         self.check(current)?;
         self.remove_others(current)?;
         if let Some(number) = current {
-            return Ok(self.open_machine(number)?);
+            return Ok(self.open_machine(number, IfAbsent::Refuse)?);
         }
         let first = self.stage()?;
         first.persist(&Applied::default())?;
@@ -226,7 +237,7 @@ impl MachinePlace for DiskPlace {
     fn stage(&self) -> Result<Arc<dyn MachineStore>, KvError> {
         let numbers = self.numbers().map_err(|e| failed("list", &self.dir, &e))?;
         let number = numbers.into_iter().max().unwrap_or(0) + 1;
-        let store = self.open_machine(number)?;
+        let store = self.open_machine(number, IfAbsent::Create)?;
         store.retire(true);
         Ok(store)
     }

@@ -10,7 +10,7 @@ use tokio::task::JoinHandle;
 use super::super::identity::{self, Found, Identity, Refusal};
 use super::super::ids::ReplicaId;
 use super::super::options::Place;
-use super::super::replica::{self, NotOpened, Replica};
+use super::super::replica::{self, NotOpened, Replica, Setup};
 use super::{Supervisor, text};
 
 /// Timeout for creating a replica or setting one aside.
@@ -27,6 +27,19 @@ pub(super) struct Sight {
     pub(super) aside: Vec<u64>,
     /// Whether the drive was there after the look.
     pub(super) is_mounted: bool,
+}
+
+impl Sight {
+    /// Looks at a place. Blocks.
+    fn of(setup: &Setup, place: &Place) -> Self {
+        let first = setup.found_at(place);
+        let is_mounted = (setup.options.is_mounted)(place);
+        // What lies in a bare mount point says nothing about the drive.
+        let aside = if is_mounted { identity::set_aside_from(place) } else { Vec::new() };
+        // An empty place on a drive that is there proves a loss, and the drive may have returned since the first reading.
+        let found = if first == Found::Nothing { setup.found_at(place) } else { first };
+        Self { found, aside, is_mounted }
+    }
 }
 
 /// A replica that is being opened.
@@ -47,12 +60,7 @@ impl Supervisor {
         };
         let look = |place: Place| {
             let (drive, setup) = (place.drive, self.shared.setup.clone());
-            let look = move || Sight {
-                found: setup.found_at(&place),
-                aside: identity::set_aside_from(&place),
-                is_mounted: (setup.options.is_mounted)(&place),
-            };
-            (drive, look)
+            (drive, move || Sight::of(&setup, &place))
         };
         let places: Vec<_> = self.places().into_iter().filter(is_idle).map(look).collect();
         let seen = self.finds.all(places, self.shared.setup.options.election).await;
@@ -71,11 +79,11 @@ impl Supervisor {
         if self.shared.open_replicas().iter().any(|one| one.id.drive == id.drive && one.id != id) {
             return true;
         }
-        match self.found_at(id.drive) {
-            Some(Found::Nothing) => true,
-            Some(Found::Replica(found)) => found.id != id,
-            Some(Found::Refused(_)) | None => false,
-        }
+        self.sights.get(&id.drive).is_some_and(|sight| match &sight.found {
+            Found::Nothing => sight.is_mounted,
+            Found::Replica(found) => found.id != id,
+            Found::Refused(_) => false,
+        })
     }
 
     /// Makes a fresh replica at an empty place; the next look opens it, and the one behind that adds it.
@@ -151,16 +159,9 @@ impl Supervisor {
     }
 
     async fn open(&mut self, place: &Place, found: Identity) {
-        let (id, setup, there) = (found.id, self.shared.setup.clone(), place.clone());
-        let task = tokio::spawn(async move {
-            // The drive may have been unmounted since the look, and its bare mount point would pass for a lost replica.
-            match runtime::off_the_runtime(|| setup.found_at(&there)) {
-                Found::Replica(now) if now == found => {
-                    Replica::begin_open(setup, there, found).await
-                }
-                _ => Err(NotOpened::Refused("its directory has just changed".to_owned())),
-            }
-        });
+        let id = found.id;
+        let task =
+            tokio::spawn(Replica::begin_open(self.shared.setup.clone(), place.clone(), found));
         self.opening.insert(place.drive, Opening { id, task });
         self.await_opened(place, OPEN_PATIENCE).await;
     }

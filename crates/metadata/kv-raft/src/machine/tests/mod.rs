@@ -47,6 +47,7 @@ fn in_memory(place: &MemoryPlace) -> Machine {
 }
 
 fn on_disk(dir: &Path) -> Machine {
+    runtime::disk::Disk::create_dir_all(&RealDisk, dir).expect("is made");
     Machine::open_fjall(Arc::new(RealDisk), dir, &Runtime::simulated(1), options()).expect("opens")
 }
 

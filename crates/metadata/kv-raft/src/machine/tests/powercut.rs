@@ -107,6 +107,7 @@ impl Process {
 }
 
 fn open(dir: &Path) -> Result<Machine, String> {
+    runtime::disk::Disk::create_dir_all(&RealDisk, dir).expect("is made");
     let opened = Machine::open_fjall(Arc::new(RealDisk), dir, &Runtime::real(), options());
     opened.map_err(|e| format!("does not open: {e}"))
 }
