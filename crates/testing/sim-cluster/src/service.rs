@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures::future::try_join_all;
+use serde_json::Value;
 
 use crate::clients::{Clients, Served};
 use crate::http::{Request, Slowness};
@@ -160,11 +161,23 @@ async fn are_objects_readable(site: &Site, probes: &[MachineProbe]) -> bool {
     }
     for probe in probes.iter().filter(|probe| probe.object_reads.is_ok()) {
         // A machine that knows of unreadable objects may have answered from its cache.
-        if probe.server.ask(site, "/health").await["unreadable_objects"] == 0 {
+        let health = probe.server.ask(site, "/health").await;
+        if health["unreadable_objects"] == 0 && !is_count_held_up(&health) {
             return true;
         }
     }
     false
+}
+
+/// Whether unreadable objects are still uncounted because the weather has paused the worker that counts them. A count
+/// that is late for any other reason excuses nothing.
+fn is_count_held_up(health: &Value) -> bool {
+    let mentions = |list: &str, words: &str| {
+        let lines = health[list].as_array().into_iter().flatten();
+        lines.filter_map(Value::as_str).any(|line| line.contains(words))
+    };
+    mentions("problems", "redundancy is being counted")
+        && mentions("notes", "worker shard-census is paused")
 }
 
 fn judge(probes: &[MachineProbe], demand: ServiceDemand, are_objects_readable: bool) -> Checked {

@@ -206,3 +206,8 @@ fn the_copy_of_an_interrupted_move_goes_after_its_blob() {
 fn the_only_replica_outlasts_a_drive_that_leaves_while_it_opens() {
     replay(88335);
 }
+
+#[test]
+fn a_cached_object_that_no_machine_can_read_from_the_drives_makes_none_unready() {
+    replay(90803);
+}
