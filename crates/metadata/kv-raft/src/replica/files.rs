@@ -157,7 +157,8 @@ fn match_up(log: &Log, machine: &MachineHandle) -> Result<(), NotOpened> {
         found.first().is_some_and(|entry| entry.id == applied)
     };
     if !agrees {
-        let (dir, index) = (log.dir().display(), applied.index);
+        let dir = log.dir().display();
+        let index = applied.index;
         return Err(NotOpened::Lost(format!(
             "the log in {dir} contradicts the records at entry {index}"
         )));
