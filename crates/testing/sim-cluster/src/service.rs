@@ -160,9 +160,11 @@ async fn are_objects_readable(site: &Site, probes: &[MachineProbe]) -> bool {
         return true;
     }
     for probe in probes.iter().filter(|probe| probe.object_reads.is_ok()) {
-        // A machine that knows of unreadable objects may have answered from its cache.
+        // A machine that knows of unreadable objects, or cannot know, may have answered from its cache.
         let health = probe.server.ask(site, "/health").await;
-        if health["unreadable_objects"] == 0 && !is_count_held_up(&health) {
+        let has_cached_objects = health["object_cache"]["bytes"].as_u64().is_some_and(|it| it > 0);
+        let is_in_doubt = has_cached_objects && is_count_held_up(&health);
+        if health["unreadable_objects"] == 0 && !is_in_doubt {
             return true;
         }
     }
