@@ -143,7 +143,7 @@ impl Target {
         match self {
             Self::Service => "/".to_owned(),
             Self::Bucket(bucket) => format!("/{bucket}"),
-            Self::Object(bucket, key) => format!("/{bucket}/{key}"),
+            Self::Object(bucket, key) => ["/", bucket.as_str(), "/", key.as_str()].concat(),
         }
     }
 }

@@ -17,9 +17,16 @@ use crate::error::{ApiError, ApiResult, Code};
 /// The header from which clients learn the region of a bucket.
 pub(crate) const BUCKET_REGION: HeaderName = HeaderName::from_static("x-amz-bucket-region");
 
+/// An operation asks for dozens of headers that are nearly always absent. A request has few, so comparing their names is
+/// cheaper than a lookup, which parses and hashes `name`.
+pub(crate) fn key_named<'h>(headers: &'h HeaderMap, name: &str) -> Option<&'h HeaderName> {
+    headers.keys().find(|key| key.as_str().eq_ignore_ascii_case(name))
+}
+
 /// The text of a header that may stand once.
 pub(crate) fn only_header<'h>(headers: &'h HeaderMap, name: &str) -> ApiResult<Option<&'h str>> {
-    let mut values = headers.get_all(name).iter();
+    let Some(key) = key_named(headers, name) else { return Ok(None) };
+    let mut values = headers.get_all(key).iter();
     match (values.next(), values.next()) {
         (None, _) => Ok(None),
         (Some(value), None) => match std::str::from_utf8(value.as_bytes()) {
@@ -289,7 +296,8 @@ fn without_chunked(text: &str) -> Option<String> {
 /// The text of a header that may stand once, each byte a character of ISO-8859-1. So [`latin1_value`] gives back the
 /// bytes that came, whatever the client meant by them.
 fn latin1_header(headers: &HeaderMap, name: &str) -> ApiResult<Option<String>> {
-    let mut values = headers.get_all(name).iter();
+    let Some(key) = key_named(headers, name) else { return Ok(None) };
+    let mut values = headers.get_all(key).iter();
     match (values.next(), values.next()) {
         (None, _) => Ok(None),
         (Some(value), None) => Ok(Some(latin1_text(value.as_bytes().trim_ascii()))),

@@ -155,13 +155,14 @@ pub(crate) fn check_query(method: &Method, target: &Target, query: &Query) -> Ap
 
 /// Refuses headers that ask for something that is not built.
 pub(crate) fn check_headers(operation: Operation, headers: &HeaderMap) -> ApiResult<()> {
+    let is_replica = crate::route::is_replica(operation, headers);
     for (name, value) in headers {
         let name = name.as_str();
         let is_delete = matches!(operation, Operation::DeleteBucket | Operation::DeleteObject);
         let is_force = is_delete && name == VendorHeader::ForceDelete.name();
         let is_condition = operation == Operation::DeleteObject
             && [IF_SIZE_HEADER, IF_TIME_HEADER].contains(&name);
-        if replica::reads_header(crate::route::is_replica(operation, headers), name) {
+        if replica::reads_header(is_replica, name) {
             continue;
         }
         if reads_tigris_header(operation, name)

@@ -17,17 +17,24 @@ const NAME_MAX_BYTES: usize = 64;
 pub fn signing_name(head: &Parts) -> Option<&str> {
     if let Some(value) = head.headers.get(header::AUTHORIZATION) {
         let fields = value.to_str().ok()?.strip_prefix(ALGORITHM)?;
-        let credential = fields.split_once("Credential=")?.1.split([',', ' ']).next()?;
-        return service_of(credential, "/");
+        return service_of(credential_in(fields)?.split('/'));
     }
     let mut parameters = head.uri.query()?.split('&');
     let credential = parameters.find_map(|pair| pair.strip_prefix("X-Amz-Credential="))?;
-    ["%2F", "%2f", "/"].into_iter().find_map(|slash| service_of(credential, slash))
+    ["%2F", "%2f", "/"].into_iter().find_map(|slash| service_of(credential.split(slash)))
+}
+
+fn credential_in(fields: &str) -> Option<&str> {
+    const FIELD: &str = "Credential=";
+    // Every request passes here, and SDKs put this field first. A search costs several times as much.
+    let first = fields.trim_ascii_start().strip_prefix(FIELD);
+    let rest = first.or_else(|| fields.split_once(FIELD).map(|(_, rest)| rest))?;
+    let end = rest.bytes().position(|byte| matches!(byte, b',' | b' '));
+    rest.get(..end.unwrap_or(rest.len()))
 }
 
 /// A credential is `KEY/DATE/REGION/SERVICE/aws4_request`.
-fn service_of<'a>(credential: &'a str, slash: &str) -> Option<&'a str> {
-    let mut elements = credential.split(slash);
+fn service_of<'a>(mut elements: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let service = elements.nth(3)?;
     (elements.eq([TERMINATOR]) && is_plain_name(service)).then_some(service)
 }
@@ -45,7 +52,9 @@ mod tests {
     #[test]
     fn only_a_whole_scope_names_a_service() {
         let header = |credential| format!("AWS4-HMAC-SHA256 Credential={credential}, Signature=0");
+        let reordered = "AWS4-HMAC-SHA256 Signature=0,Credential=K/d/r/kms/aws4_request";
         for (uri, authorization, expected) in [
+            ("/", Some(reordered.to_owned()), Some("kms")),
             ("/", Some(header("K/d/r/kms/aws4_request")), Some("kms")),
             ("/", Some(header("K/d//s3/aws4_request")), Some("s3")),
             ("/?a&X-Amz-Credential=K%2Fd%2Fr%2Fpolly%2Faws4_request&b", None, Some("polly")),

@@ -22,7 +22,7 @@ use crate::address::clip;
 use crate::call::Call;
 use crate::condition_keys::KeyScope;
 use crate::error::{ApiError, ApiResult, Code};
-use crate::headers::{only_header, write_conditions};
+use crate::headers::{key_named, only_header, write_conditions};
 use crate::reply::Reply;
 
 const STATUS: &str = "x-amz-replication-status";
@@ -48,7 +48,8 @@ const REFILL: &str = VendorHeader::ReplicaRefill.name();
 const LOST_PIECES_NAMED_MAX: usize = 64;
 
 fn is_set(headers: &HeaderMap, name: &str) -> bool {
-    headers.get(name).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"true"))
+    let value = key_named(headers, name).and_then(|key| headers.get(key));
+    value.is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"true"))
 }
 
 /// Whether the headers are those of another site's write.
