@@ -211,3 +211,8 @@ fn the_only_replica_outlasts_a_drive_that_leaves_while_it_opens() {
 fn a_cached_object_that_no_machine_can_read_from_the_drives_makes_none_unready() {
     replay(90803);
 }
+
+#[test]
+fn a_lost_blob_of_a_backup_lets_a_drain_end() {
+    replay(91845);
+}

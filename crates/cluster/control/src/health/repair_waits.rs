@@ -10,6 +10,7 @@ use host::node::Node;
 use net::{DriveState, DriveStatus};
 use objects::{Engine, RepairWaits};
 use placement::{Drive, DriveRole};
+use types::UnixMillis;
 
 use crate::health::{Findings, HealthCheck};
 use crate::words::counted;
@@ -41,16 +42,29 @@ impl RepairCheck {
     }
 
     async fn backup_note(&self, waits: RepairWaits) -> Option<String> {
-        let (blobs, counted_at) = waits.held?;
+        if waits.held.is_none() && waits.held_loss_at.is_none() {
+            return None;
+        }
         let holds = self.engine.backup_holds().await.ok()?;
-        holds.iter().any(|(_, hold)| hold.created_at_ms <= counted_at).then(|| {
-            format!(
-                "the data that only older backups need ({}) was encoded for an earlier set of drives, and survives \
-                 fewer failures than current objects: make a new backup with `undercroft meta backup`",
-                counted(blobs, "blob", "blobs")
-            )
-        })
+        backup_note(waits, holds.iter().map(|(_, hold)| hold.created_at_ms).min()?)
     }
+}
+
+/// What the backups have suffered. A finding concerns only the backups whose holds were placed before it.
+fn backup_note(waits: RepairWaits, oldest_hold: UnixMillis) -> Option<String> {
+    const ADVICE: &str = "make a new backup with `undercroft meta backup`";
+    if waits.held_loss_at.is_some_and(|found_at| oldest_hold <= found_at) {
+        return Some(format!(
+            "some data of deleted, overwritten or re-encoded objects is lost, so a restore of an older backup may leave \
+             objects unreadable. No current object uses that data: {ADVICE}"
+        ));
+    }
+    let (blobs, _) = waits.held.filter(|(_, counted_at)| oldest_hold <= *counted_at)?;
+    Some(format!(
+        "the data that only older backups need ({}) was encoded for an earlier set of drives, and survives fewer \
+         failures than current objects: {ADVICE}",
+        counted(blobs, "blob", "blobs")
+    ))
 }
 
 #[async_trait::async_trait]
@@ -130,6 +144,19 @@ mod tests {
     use types::{DriveId, NodeId, RefillId};
 
     use super::*;
+
+    #[test]
+    fn a_loss_is_told_until_the_holds_from_before_it_have_ended() {
+        let waits = RepairWaits {
+            held: Some((3, UnixMillis(20))),
+            held_loss_at: Some(UnixMillis(10)),
+            ..RepairWaits::default()
+        };
+        let note = |oldest_hold| backup_note(waits, UnixMillis(oldest_hold));
+        assert!(note(10).expect("a note").contains("is lost"));
+        assert!(note(11).expect("a note").contains("(3 blobs) was encoded"));
+        assert_eq!(note(21), None);
+    }
 
     #[test]
     fn a_refill_is_not_reported_as_a_failed_repair() {

@@ -27,7 +27,8 @@ pub enum LayoutChangeError {
     /// The drive still holds shards.
     #[error(
         "drive {drive} still has {shards} shards ({bytes} bytes): drain it first and wait until it is empty, or remove it \
-         with --forced and have them made again from the others"
+         with --forced and have them made again from the others. The shards of an unreadable object cannot move: if \
+         `undercroft status` counts such objects, bring their drives back or delete them first"
     )]
     NotEmpty {
         /// The drive.

@@ -14,6 +14,7 @@ use types::DriveId;
 use super::BodyPiece;
 use crate::engine::Engine;
 use crate::error::{Failure, ReadError};
+use crate::metadata::layout_guard::LayoutView;
 use crate::repair::Stored;
 
 /// The wait for a drive to say which shards it has.
@@ -74,7 +75,7 @@ impl Engine {
         }
         let blobs = Vec::from_iter(pieces.iter().map(|piece| piece.home).zip(&locations));
         let tasks = self.tasks_of_all(&blobs).await?;
-        let counts = self.count_shards(&locations, &tasks).await;
+        let counts = self.count_shards(&locations, &tasks, |drive| !self.is_out(drive)).await;
         let mut states = Vec::with_capacity(pieces.len());
         for ((home, blob), count) in blobs.into_iter().zip(counts) {
             states.push(match count.state(blob.geometry.data()) {
@@ -87,7 +88,45 @@ impl Engine {
         Ok(states)
     }
 
-    async fn count_shards(&self, blobs: &[BlobLocation], tasks: &[Vec<Stored>]) -> Vec<ShardCount> {
+    /// Whether the drives prove that `blob` cannot be read again. Unlike [`Self::judge_blobs`], it counts on every drive of
+    /// the layout however long that is silent, because the answer permits giving up the other shards.
+    pub(super) async fn is_proven_lost(
+        &self,
+        home: Home,
+        blob: &BlobLocation,
+    ) -> Result<bool, Failure> {
+        let stored = LayoutView::read(&*self.inner.kv).await?.stored;
+        // An older layout lacks the drives to which the shards may have moved.
+        let is_behind = stored.is_some_and(|it| it.layout.epoch > self.topology().layout.epoch);
+        if is_behind || self.is_adopting() {
+            return Ok(false);
+        }
+        let tasks = [self.tasks_of(home, blob).await?];
+        let mut counts = self.count_shards(std::slice::from_ref(blob), &tasks, |_| true).await;
+        let Some(count) = counts.pop() else { return Ok(false) };
+        let is_lost = match count.state(blob.geometry.data()) {
+            Some(state) => state == BlobState::Lost,
+            None if count.awaited.is_empty() => {
+                matches!(self.read_all(home, blob).await, Err(Failure::Read(ReadError::Corrupt)))
+            }
+            None => false,
+        };
+        if !is_lost {
+            return Ok(false);
+        }
+        // A move or a collection also takes shards from their places, but it changes the record first.
+        let found = self.inner.kv.get(&blob::key(home, blob.id)).await?;
+        let record = found.map(|found| Blob::decode(&found.value)).transpose()?;
+        Ok(record.is_some_and(|record| record.location == *blob))
+    }
+
+    /// `is_awaited` says whether a silent drive of the layout may return.
+    async fn count_shards(
+        &self,
+        blobs: &[BlobLocation],
+        tasks: &[Vec<Stored>],
+        is_awaited: impl Fn(DriveId) -> bool,
+    ) -> Vec<ShardCount> {
         let topology = self.topology();
         let mut by_drive: BTreeMap<DriveId, Vec<(usize, ShardId)>> = BTreeMap::new();
         for (at, blob) in blobs.iter().enumerate() {
@@ -105,7 +144,7 @@ impl Engine {
         let mut answers = FuturesUnordered::from_iter(by_drive.into_iter().map(ask));
         let mut counts = Vec::from_iter(blobs.iter().map(|_| ShardCount::default()));
         while let Some((drive, shards, presences)) = answers.next().await {
-            let may_return = !self.is_out(drive);
+            let may_return = is_awaited(drive);
             for (position, (at, shard)) in shards.into_iter().enumerate() {
                 let count = &mut counts[at];
                 let indexes = match presences.get(position) {
@@ -132,13 +171,14 @@ impl Engine {
         if found.len() >= blob.geometry.data() { BlobState::Readable } else { BlobState::Offline }
     }
 
+    async fn read_all(&self, home: Home, blob: &BlobLocation) -> Result<(), Failure> {
+        let mut bytes = self.open_blob(home, blob, 0..blob.len).await?;
+        while bytes.try_next().await?.is_some() {}
+        Ok(())
+    }
+
     async fn read_through(&self, home: Home, blob: &BlobLocation, count: &ShardCount) -> BlobState {
-        let read = async {
-            let mut bytes = self.open_blob(home, blob, 0..blob.len).await?;
-            while bytes.try_next().await?.is_some() {}
-            Ok(())
-        };
-        match read.await {
+        match self.read_all(home, blob).await {
             Ok(()) => BlobState::Readable,
             Err(Failure::Read(ReadError::Corrupt | ReadError::Unavailable))
                 if count.awaited.is_empty() =>

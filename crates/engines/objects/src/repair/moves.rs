@@ -99,7 +99,7 @@ impl Balance {
         drives.map(|drive| (*drive, bytes(drive))).collect()
     }
 
-    /// This blob was re-encoded, and has left the drives that are being emptied.
+    /// This blob was re-encoded or given up, so the drives that are being emptied need not wait for it.
     pub(super) fn recut(&mut self, blob: &BlobLocation) {
         for copy in &blob.copies {
             if self.is_draining(copy.drive) {

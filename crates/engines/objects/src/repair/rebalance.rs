@@ -128,7 +128,8 @@ impl Engine {
     /// Whether anything would be missed without this drive: a blob that something refers to has a copy there. A write that
     /// began under an older layout may make it true again, so a removal uses [`Self::judge_removal`].
     /// Blobs without references may still lie there: they never get
-    /// another one, and count only while a hold may keep them. Goes over blob records up to the first that is needed.
+    /// another one, and count only while a hold may keep them and they are not lost. Goes over blob records up to the first
+    /// that is needed.
     ///
     /// # Errors
     /// As the metadata store has them.
@@ -147,7 +148,9 @@ impl Engine {
             for (token, blob) in there {
                 // One whose bucket nobody knows counts.
                 let Some(home) = homes.find(self, token, &blob).await? else { return Ok(true) };
-                if keeps_retired || self.is_referenced(home, Target::Blob(blob.id)).await? {
+                let is_kept =
+                    keeps_retired || self.is_referenced(home, Target::Blob(blob.id)).await?;
+                if is_kept && !self.find_held_loss(home, &blob).await? {
                     return Ok(true);
                 }
             }
@@ -399,6 +402,9 @@ impl Rebalancer {
             match outcome {
                 MoveOutcome::Moved(bytes) => self.note_moved(pass, task, bytes),
                 MoveOutcome::Gone => {}
+                MoveOutcome::Later | MoveOutcome::Failed if self.is_held_loss(task).await? => {
+                    pass.give_up(task);
+                }
                 MoveOutcome::Later => pass.keep(task),
                 MoveOutcome::Failed => {
                     pass.blocked +=
@@ -408,6 +414,13 @@ impl Rebalancer {
             }
         }
         Ok(())
+    }
+
+    async fn is_held_loss(&mut self, task: &Task) -> Result<bool, Failure> {
+        match self.homes.find(&self.engine, task.token, &task.blob).await? {
+            Some(home) => self.engine.find_held_loss(home, &task.blob).await,
+            None => Ok(false),
+        }
     }
 
     /// What is to be done for a task now. `None`: it is done, or left for another pass.
@@ -542,6 +555,12 @@ impl Pass {
     fn keep(&mut self, task: &Task) {
         self.balance.undo(&task.blob, &task.moves.shards);
         self.record.left += task.moves.shards.len() as u64;
+    }
+
+    /// The copies of this task stay where they are, and no drain waits for them.
+    fn give_up(&mut self, task: &Task) {
+        self.balance.undo(&task.blob, &task.moves.shards);
+        self.balance.recut(&task.blob);
     }
 
     /// The first blob that is not settled; `None` when none is known.

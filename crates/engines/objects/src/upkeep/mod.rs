@@ -27,6 +27,7 @@ use tokio::sync::Notify;
 use types::DriveId;
 
 use crate::engine::Engine;
+use crate::lost::HeldLosses;
 use crate::metadata::scan::TokenIndex;
 use crate::metadata::share::Share;
 use crate::repair::{MoveDoubts, RepairMarks};
@@ -70,6 +71,8 @@ pub struct RepairWaits {
     pub exposed: u64,
     /// Badly spread blobs that only a hold keeps, and when they were counted.
     pub held: Option<(u64, types::UnixMillis)>,
+    /// When a blob that only a hold keeps was last found to be lost.
+    pub held_loss_at: Option<types::UnixMillis>,
 }
 
 impl RepairWaits {
@@ -81,6 +84,7 @@ impl RepairWaits {
             moves: self.moves + other.moves,
             exposed: self.exposed + other.exposed,
             held: self.held.or(other.held),
+            held_loss_at: self.held_loss_at.max(other.held_loss_at),
         }
     }
 }
@@ -104,6 +108,7 @@ pub(crate) struct Shared {
     /// Set when a blob was seen that rebalancing should spread.
     pub(crate) saw_exposed: AtomicBool,
     pub(crate) waits: Mutex<RepairWaits>,
+    pub(crate) held_losses: Mutex<HeldLosses>,
     /// A drive has come back, for which copies may have waited that are to move.
     pub(crate) drive_returned: Notify,
     /// Bytes that are left on drives that are being emptied, by the last pass that looked.
@@ -137,6 +142,7 @@ impl Shared {
             rebalance_asked: Notify::new(),
             saw_exposed: AtomicBool::new(false),
             waits: Mutex::default(),
+            held_losses: Mutex::default(),
             drive_returned: Notify::new(),
             draining: Mutex::default(),
             repairing: AtomicBool::new(false),
@@ -238,6 +244,7 @@ impl Engine {
     /// The blobs that wait in this machine's share, and on the leader those of rebalancing.
     pub fn repair_waits(&self) -> RepairWaits {
         let mut waits = *self.inner.upkeep.waits.lock();
+        waits.held_loss_at = self.inner.upkeep.held_losses.lock().found_at;
         if self.share() == Share::NONE {
             (waits.repairs, waits.postponed) = (0, 0);
         }

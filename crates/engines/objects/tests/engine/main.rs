@@ -20,6 +20,7 @@ mod expiry;
 mod faults;
 mod forks;
 mod fsck;
+mod held_losses;
 mod hooked;
 mod listing;
 mod locks;

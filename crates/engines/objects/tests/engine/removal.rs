@@ -120,7 +120,7 @@ impl Bed {
     }
 }
 
-async fn store(world: &World, layout: &Layout) {
+pub async fn store(world: &World, layout: &Layout) {
     let value = control::encode(layout).expect("JSON");
     write(world, control::LAYOUT.key(&[]).expect("a key"), value.into()).await;
 }

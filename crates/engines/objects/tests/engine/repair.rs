@@ -73,14 +73,14 @@ fn shard(blob: &Blob, place: &CopyPlace) -> ShardId {
 
 /// How a copy is harmed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Harm {
+pub enum Harm {
     Delete,
     Flip,
     Cut,
 }
 
 impl Harm {
-    async fn to(self, world: &World, blob: &Blob, index: u8) {
+    pub async fn to(self, world: &World, blob: &Blob, index: u8) {
         let place = blob.location.copies.iter().find(|place| place.index == index);
         let place = place.expect("a copy");
         let id = shard(blob, place);
