@@ -38,7 +38,14 @@ impl RepairCheck {
         let own = self.engine.repair_waits();
         let Some(node) = self.node.upgrade() else { return own };
         let peers = node.peer_statuses(PEER_PATIENCE).await.into_values();
-        peers.filter(|it| it.does_upkeep()).fold(own, |sum, status| sum.plus(status.waits))
+        peers.fold(own, |sum, status| match status.does_upkeep() {
+            true => sum.plus(status.waits),
+            // Any machine can find a loss while it judges a removal.
+            false => {
+                let held_loss_at = status.waits.held_loss_at;
+                sum.plus(RepairWaits { held_loss_at, ..RepairWaits::default() })
+            }
+        })
     }
 
     async fn backup_note(&self, waits: RepairWaits) -> Option<String> {

@@ -7,6 +7,7 @@ use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryStreamExt as _};
 use net::{Presence, ShardId};
 use object_records::blob::{self, Blob};
+use object_records::hold::{self, Switch};
 use object_records::repair::Fault;
 use object_records::{BlobLocation, Home, Record as _};
 use types::DriveId;
@@ -90,15 +91,12 @@ impl Engine {
 
     /// Whether the drives prove that `blob` cannot be read again. Unlike [`Self::judge_blobs`], it counts on every drive of
     /// the layout however long that is silent, because the answer permits giving up the other shards.
-    pub(super) async fn is_proven_lost(
+    pub(crate) async fn is_proven_lost(
         &self,
         home: Home,
         blob: &BlobLocation,
     ) -> Result<bool, Failure> {
-        let stored = LayoutView::read(&*self.inner.kv).await?.stored;
-        // An older layout lacks the drives to which the shards may have moved.
-        let is_behind = stored.is_some_and(|it| it.layout.epoch > self.topology().layout.epoch);
-        if is_behind || self.is_adopting() {
+        if self.may_miss_places().await? {
             return Ok(false);
         }
         let tasks = [self.tasks_of(home, blob).await?];
@@ -106,10 +104,7 @@ impl Engine {
         let Some(count) = counts.pop() else { return Ok(false) };
         let is_lost = match count.state(blob.geometry.data()) {
             Some(state) => state == BlobState::Lost,
-            None if count.awaited.is_empty() => {
-                matches!(self.read_all(home, blob).await, Err(Failure::Read(ReadError::Corrupt)))
-            }
-            None => false,
+            None => self.read_from_layout(home, blob).await == Err(ReadError::Corrupt),
         };
         if !is_lost {
             return Ok(false);
@@ -118,6 +113,28 @@ impl Engine {
         let found = self.inner.kv.get(&blob::key(home, blob.id)).await?;
         let record = found.map(|found| Blob::decode(&found.value)).transpose()?;
         Ok(record.is_some_and(|record| record.location == *blob))
+    }
+
+    /// Whether shards may lie where this process would not look: on drives that only a newer layout has, or on those that
+    /// the search after a restore has not reached. That search outlasts [`Self::is_adopting`] while a drive is offline.
+    async fn may_miss_places(&self) -> Result<bool, Failure> {
+        let stored = LayoutView::read(&*self.inner.kv).await?.stored;
+        let is_behind = stored.is_some_and(|it| it.layout.epoch > self.topology().layout.epoch);
+        let switch = self.inner.kv.get(&hold::switch_key()).await?;
+        let may_search =
+            |value: &[u8]| !Switch::decode(value).is_ok_and(|it| it.adoption.is_none());
+        Ok(is_behind || self.is_adopting() || switch.is_some_and(|found| may_search(&found.value)))
+    }
+
+    /// Reads all of `blob` without its copies on removed drives, on whose return an ordinary read still counts.
+    async fn read_from_layout(&self, home: Home, blob: &BlobLocation) -> Result<(), ReadError> {
+        let topology = self.topology();
+        let mut stored = blob.to_stored();
+        stored.copies.retain(|copy| topology.layout.drive(copy.drive).is_some());
+        let (on_damage, _) = self.callbacks(home);
+        let mut bytes = self.inner.blobs.open(stored, 0..blob.len, on_damage, None).await?;
+        while bytes.try_next().await?.is_some() {}
+        Ok(())
     }
 
     /// `is_awaited` says whether a silent drive of the layout may return.
@@ -171,14 +188,13 @@ impl Engine {
         if found.len() >= blob.geometry.data() { BlobState::Readable } else { BlobState::Offline }
     }
 
-    async fn read_all(&self, home: Home, blob: &BlobLocation) -> Result<(), Failure> {
-        let mut bytes = self.open_blob(home, blob, 0..blob.len).await?;
-        while bytes.try_next().await?.is_some() {}
-        Ok(())
-    }
-
     async fn read_through(&self, home: Home, blob: &BlobLocation, count: &ShardCount) -> BlobState {
-        match self.read_all(home, blob).await {
+        let read = async {
+            let mut bytes = self.open_blob(home, blob, 0..blob.len).await?;
+            while bytes.try_next().await?.is_some() {}
+            Ok(())
+        };
+        match read.await {
             Ok(()) => BlobState::Readable,
             Err(Failure::Read(ReadError::Corrupt | ReadError::Unavailable))
                 if count.awaited.is_empty() =>

@@ -2,11 +2,9 @@
 //!
 //! `judge.rs` decides that for blobs, `listing.rs` finds such versions, and `refill.rs` gives them their bytes back.
 //! `filed.rs` finds those of a standby by their repair tasks. `uploads.rs` aborts open uploads with such parts.
-//! `held.rs` has the lost blobs that only a backup needs.
 //! Not here: getting the bytes from another site (crates `replication` and `standby-buckets`).
 
 mod filed;
-mod held;
 mod judge;
 mod listing;
 mod refill;
@@ -29,7 +27,6 @@ use crate::error::Failure;
 use crate::metadata::versions::StoredVersion;
 
 pub use filed::{UnreadableCopy, UnreadablePage};
-pub(crate) use held::HeldLosses;
 use judge::BlobState;
 pub use listing::{LostPage, LostVersion};
 pub use refill::{RefillError, RefillOutcome};

@@ -169,6 +169,13 @@ impl Engine {
             tracing::warn!(blob = %job.id(), %error, "a blob could not be repaired now");
             // The read has not seen the shards of drives that are away, and they may make up for the damaged ones.
             let is_lost = error == ReadError::Corrupt && !job.plan.awaits_drive;
+            if is_lost && job.is_move() {
+                // No task knows of this damage yet, and without one every later move would fail in the same way.
+                let met = std::mem::take(&mut *damage.lock());
+                if let Err(failure) = self.file_met(job, met).await {
+                    tracing::debug!(blob = %job.id(), %failure, "the damage that a move met was not filed");
+                }
+            }
             return Err(if is_lost { Mended::Lost } else { Mended::No });
         }
         Ok((rebuild, RunningJob { job, damage, began, _mark: mark }))

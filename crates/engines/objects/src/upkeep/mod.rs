@@ -4,6 +4,7 @@
 
 pub(crate) mod audit;
 pub(crate) mod forecast;
+mod held_losses;
 mod margin;
 pub(crate) mod recent;
 pub(crate) mod reencode;
@@ -27,10 +28,10 @@ use tokio::sync::Notify;
 use types::DriveId;
 
 use crate::engine::Engine;
-use crate::lost::HeldLosses;
 use crate::metadata::scan::TokenIndex;
 use crate::metadata::share::Share;
 use crate::repair::{MoveDoubts, RepairMarks};
+use crate::upkeep::held_losses::HeldLosses;
 use crate::upkeep::margin::Margins;
 use crate::upkeep::refills::Refills;
 use crate::upkeep::shares::Shares;

@@ -1,13 +1,23 @@
 //! A lost blob that only a backup hold keeps delays no drain, and is reported.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use kv::KvError;
+use kv::interpose::{Call, Interposed, Interposer};
+use object_records::Record as _;
 use object_records::blob::Blob;
+use object_records::hold::{self, Adoption, Orphans, Switch};
+use parking_lot::Mutex;
 use placement::{DriveRole, Layout};
 use types::{DriveId, UnixMillis};
 
+use crate::collect::collect;
 use crate::removal::store;
 use crate::repair::{Crew, Harm, blobs};
+use crate::sealing::write;
 use crate::spreading::publish;
 use crate::support::*;
 
@@ -30,9 +40,9 @@ fn drive_of(blob: &Blob, index: u8) -> DriveId {
     blob.location.copies.iter().find(|place| place.index == index).expect("a copy").drive
 }
 
-/// Drains a drive that has a whole shard of `blob`, and returns it after one pass.
+/// Drains the drive of the first shard of `blob`, and returns it after one pass.
 async fn drain(world: &mut World, blob: &Blob) -> DriveId {
-    let leaving = drive_of(blob, 4);
+    let leaving = drive_of(blob, 0);
     world.add_drive(6);
     let drain = |drive: &mut placement::Drive| drive.state = DriveRole::Draining;
     world.layout = world.layout.with_change(leaving, drain).expect("listed");
@@ -70,13 +80,32 @@ async fn a_drain_ends_without_a_blob_whose_shards_have_rotted() {
         Harm::Flip.to(&world, &blob, index).await;
     }
     world.delete("key").await;
+    let leaving = drain(&mut world, &blob).await;
+    assert!(is_reported(&world), "before any scrub");
+    assert_eq!(world.engine.draining()[&leaving], Some(0));
+    assert!(!is_needed(&world, leaving).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rot_loses_a_blob_once_the_offline_drive_that_would_help_is_removed() {
+    let (mut world, blob) = backed_up().await;
+    for index in [0, 1] {
+        Harm::Flip.to(&world, &blob, index).await;
+    }
+    world.delete("key").await;
+    let offline = drive_of(&blob, 2);
+    world.carrier.detach(offline).expect("attached");
     let mut crew = Crew::of(&world.engine);
     crew.run("scrub").await;
     crew.repair().await;
+    assert!(is_needed(&world, drive_of(&blob, 0)).await);
+    assert!(!is_reported(&world));
+
+    world.layout = world.layout.without_drive(offline).expect("listed");
+    publish(&world);
+    crew.repair().await;
     assert!(is_reported(&world));
-    let leaving = drain(&mut world, &blob).await;
-    assert_eq!(world.engine.draining()[&leaving], Some(0));
-    assert!(!is_needed(&world, leaving).await);
+    assert!(!is_needed(&world, drive_of(&blob, 0)).await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -136,6 +165,11 @@ async fn no_blob_is_lost_while_a_restore_searches_the_drives() {
     }
     world.engine.set_adopting(true);
     assert!(is_needed(&world, drive_of(&blob, 4)).await);
+    world.engine.set_adopting(false);
+    let adoption = Some(Adoption::default());
+    let switch = Switch { v: 1, orphans: Orphans::On, reason: String::new(), adoption };
+    write(&world, hold::switch_key(), switch.encode()).await;
+    assert!(is_needed(&world, drive_of(&blob, 4)).await, "an offline drive is not searched yet");
     assert!(!is_reported(&world));
 }
 
@@ -149,5 +183,39 @@ async fn a_machine_with_an_older_layout_calls_no_blob_lost() {
     store(&world, &world.layout).await;
     assert!(world.engine.set_layout(older, world.engine.geometry()));
     assert!(is_needed(&world, drive_of(&blob, 4)).await);
+    assert!(!is_reported(&world));
+}
+
+/// Runs a task once, just before a proof asks the drives.
+#[derive(Default)]
+struct BeforeProof(Mutex<Option<BoxFuture<'static, ()>>>);
+
+#[async_trait::async_trait]
+impl Interposer for BeforeProof {
+    async fn before(&self, call: Call<'_>) -> Result<(), KvError> {
+        let is_due = matches!(call, Call::Get(key) if *key == hold::switch_key());
+        let task = self.0.lock().take_if(|_| is_due);
+        if let Some(task) = task {
+            task.await;
+        }
+        Ok(())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_blob_that_is_collected_meanwhile_is_no_loss() {
+    let hook = Arc::new(BeforeProof::default());
+    let world = World::over(|kv| Interposed::new(kv, hook.clone())).await;
+    world.put("key", &bytes(LARGE, 0)).await;
+    let hold = world.engine.put_hold("backup", UnixMillis(u64::MAX)).await.expect("a hold");
+    world.delete("key").await;
+    let engine = world.engine.clone();
+    let release = async move {
+        engine.remove_hold(hold).await.expect("removed");
+        collect(&engine).await;
+    };
+    *hook.0.lock() = Some(release.boxed());
+    is_needed(&world, DriveId::new(1)).await;
+    assert_eq!(blobs(&world).await, []);
     assert!(!is_reported(&world));
 }

@@ -1,6 +1,6 @@
 //! Lost blobs that no object uses, but that a hold keeps for a backup.
 //!
-//! Their shards cannot move, and nobody can delete them. So they keep no drive in the cluster, and health tells of them.
+//! Their damaged shards cannot move, and no client can delete them. So they delay no drain, and health reports them.
 
 use std::collections::BTreeSet;
 
@@ -41,7 +41,7 @@ impl Engine {
         home: Home,
         blob: &'a BlobLocation,
     ) -> Result<bool, Failure> {
-        let is_held = !self.is_live(home.token(), blob.id).await? && self.keeps_retired().await?;
+        let is_held = self.keeps_retired().await? && !self.is_live(home.token(), blob.id).await?;
         let is_lost = is_held && self.is_proven_lost(home, blob).await?;
         if is_lost {
             self.inner.upkeep.held_losses.lock().note(blob.id, self.now());
