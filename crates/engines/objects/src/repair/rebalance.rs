@@ -124,6 +124,17 @@ pub struct Remaining {
     pub bytes: u64,
 }
 
+/// What the blobs on a drive mean for its removal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum DriveUse {
+    /// It has no blob, or only lost ones that a hold keeps.
+    Nothing,
+    /// It has blobs that wait for collection. An open read may still use them.
+    Retired,
+    /// An object, an upload or a backup needs a blob there.
+    Needed,
+}
+
 impl Engine {
     /// Whether anything would be missed without this drive: a blob that something refers to has a copy there. A write that
     /// began under an older layout may make it true again, so a removal uses [`Self::judge_removal`].
@@ -135,6 +146,11 @@ impl Engine {
     /// As the metadata store has them.
     #[runtime::boxed]
     pub async fn is_needed(&self, drive: DriveId) -> Result<bool, Failure> {
+        Ok(self.use_of(drive).await? == DriveUse::Needed)
+    }
+
+    pub(super) async fn use_of(&self, drive: DriveId) -> Result<DriveUse, Failure> {
+        let mut found = DriveUse::Nothing;
         let (mut homes, mut from) = (Homes::default(), None);
         let keeps_retired = self.keeps_retired().await?;
         loop {
@@ -147,15 +163,19 @@ impl Engine {
             from = self.visit_blobs(from.as_ref(), PAGE, &mut look).await?;
             for (token, blob) in there {
                 // One whose bucket nobody knows counts.
-                let Some(home) = homes.find(self, token, &blob).await? else { return Ok(true) };
+                let Some(home) = homes.find(self, token, &blob).await? else {
+                    return Ok(DriveUse::Needed);
+                };
                 let is_kept =
                     keeps_retired || self.is_referenced(home, Target::Blob(blob.id)).await?;
-                if is_kept && !self.find_held_loss(home, &blob).await? {
-                    return Ok(true);
+                if !is_kept {
+                    found = DriveUse::Retired;
+                } else if !self.find_held_loss(home, &blob).await? {
+                    return Ok(DriveUse::Needed);
                 }
             }
             if from.is_none() {
-                return Ok(false);
+                return Ok(found);
             }
         }
     }

@@ -6,6 +6,7 @@ use object_records::hold::{self, Hold};
 use placement::{Drive, DriveRole, Layout, LayoutError};
 use types::{DriveId, NodeId, Revision, UnixMillis};
 
+use super::rebalance::DriveUse;
 use crate::engine::Engine;
 use crate::error::Failure;
 use crate::metadata::commit::Verdict;
@@ -60,12 +61,13 @@ impl Engine {
     pub async fn judge_removal(&self, leaving: Leaving) -> Result<DriveRemoval, RemovalError> {
         let mut removal = kv::transact(&self.inner.runtime, || self.claim_removal(leaving)).await?;
         for drive in &removal.drives {
-            if self.is_needed(drive.id).await? {
-                return Err(RemovalError::NotEmpty(drive.id));
-            }
-            if self.remaining(drive.id).await?.copies > 0 {
-                let settled = self.inner.kv.settled(Slices::ALL).await;
-                removal.retired_by = Some(settled.map_err(Failure::from)?);
+            match self.use_of(drive.id).await? {
+                DriveUse::Needed => return Err(RemovalError::NotEmpty(drive.id)),
+                DriveUse::Retired => {
+                    let settled = self.inner.kv.settled(Slices::ALL).await;
+                    removal.retired_by = Some(settled.map_err(Failure::from)?);
+                }
+                DriveUse::Nothing => {}
             }
         }
         Ok(removal)

@@ -10,6 +10,7 @@ use kv::interpose::{Call, Interposed, Interposer};
 use object_records::Record as _;
 use object_records::blob::Blob;
 use object_records::hold::{self, Adoption, Orphans, Switch};
+use objects::Leaving;
 use parking_lot::Mutex;
 use placement::{DriveRole, Layout};
 use types::{DriveId, UnixMillis};
@@ -69,7 +70,10 @@ async fn a_drain_ends_without_a_blob_whose_shards_are_missing() {
     let leaving = drain(&mut world, &blob).await;
     assert!(is_reported(&world));
     assert_eq!(world.engine.draining()[&leaving], Some(0));
-    assert!(!is_needed(&world, leaving).await);
+    store(&world, &world.layout).await;
+    let removal = world.engine.judge_removal(Leaving::Drive(leaving)).await.expect("not needed");
+    assert!(!removal.may_be_read().await.expect("an answer"), "the hold is no download");
+    assert!(removal.commit().await.expect("a commit").is_some());
     assert_eq!(blobs(&world).await, [blob], "only the operator gives up its shards");
 }
 
