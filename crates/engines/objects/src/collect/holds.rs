@@ -141,16 +141,21 @@ impl Engine {
     /// # Errors
     /// [`Failure::Fenced`] when this engine's own session has ended; [`Failure::Damaged`] when a hold cannot be read.
     pub(crate) async fn horizon(&self) -> Result<Revision, Failure> {
+        let oldest = self.read_horizon().await?;
+        let now = self.inner.runtime.clock.certain();
+        let holds = self.holds().await?.into_iter().filter(|(_, hold)| hold.until_ms > now);
+        let held = holds.map(|(_, hold)| Revision(hold.revision.0.saturating_sub(1))).min();
+        Ok(held.map_or(oldest, |held| held.min(oldest)))
+    }
+
+    /// [`Self::horizon`] without the holds.
+    pub(crate) async fn read_horizon(&self) -> Result<Revision, Failure> {
         let sessions = self.inner.kv.sessions().await?;
         let live = sessions.iter().filter(|session| session.ended.is_none());
         if !live.clone().any(|session| session.id == self.session()) {
             return Err(Failure::Fenced);
         }
-        let oldest = live.map(|session| session.oldest_read).min().unwrap_or(Revision(0));
-        let now = self.inner.runtime.clock.certain();
-        let holds = self.holds().await?.into_iter().filter(|(_, hold)| hold.until_ms > now);
-        let held = holds.map(|(_, hold)| Revision(hold.revision.0.saturating_sub(1))).min();
-        Ok(held.map_or(oldest, |held| held.min(oldest)))
+        Ok(live.map(|session| session.oldest_read).min().unwrap_or(Revision(0)))
     }
 
     /// What the slow reads of all open sessions keep. Call it after [`Self::horizon`]: a pin is stored before the horizon

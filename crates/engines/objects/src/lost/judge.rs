@@ -89,8 +89,8 @@ impl Engine {
         Ok(states)
     }
 
-    /// Whether the drives prove that `blob` cannot be read again. Unlike [`Self::judge_blobs`], it counts on every drive of
-    /// the layout however long that is silent, because the answer permits giving up the other shards.
+    /// Whether the drives prove that `blob` can never be read whole again. Unlike [`Self::judge_blobs`], it counts on every
+    /// drive of the layout however long that is silent, because the answer permits giving up the other shards.
     pub(crate) async fn is_proven_lost(
         &self,
         home: Home,

@@ -14,6 +14,7 @@
 mod adopt;
 pub(crate) mod damage;
 mod file;
+mod leftovers;
 mod marks;
 mod mend;
 mod movers;
@@ -383,7 +384,7 @@ impl Repairer {
         self.queue.rest_unreadable(job.id(), self.monotonic());
         if !self.engine.is_live(job.home.token(), job.id()).await? {
             self.found(job.id());
-            self.engine.find_held_loss(job.home, &job.blob.location).await?;
+            self.engine.report_held_loss(job.home, &job.blob.location).await?;
         } else if self.lost.len() < LOST_MAX && self.lost.insert(job.id()) {
             self.count_lost();
             let owners = self.engine.owners_for_people(job.home, job.id()).await?;

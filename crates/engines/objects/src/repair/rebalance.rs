@@ -24,7 +24,6 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use kv::{Batch, Key};
 use net::{DriveState, DriveStatus};
-use object_records::reference::Target;
 use object_records::{BlobLocation, Record as _, blob, kind_of, rebalance as schema};
 use placement::DriveRole;
 use runtime::{Backoff, Gauge, Progress, Urgency, Worker};
@@ -42,7 +41,7 @@ use crate::metadata::scan::Homes;
 /// How soon a change of the layout is noticed, and how often the drives are looked at.
 const LOOK: Duration = Duration::from_secs(1);
 /// Records that are gone over in one step.
-const PAGE: u64 = 2000;
+pub(super) const PAGE: u64 = 2000;
 /// Where a pass is, is recorded at least this often.
 const SAVE_EVERY: Duration = Duration::from_secs(10);
 /// When another pass looks after copies that could not move: the pause doubles up to [`AGAIN`].
@@ -124,62 +123,7 @@ pub struct Remaining {
     pub bytes: u64,
 }
 
-/// What the blobs on a drive mean for its removal.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum DriveUse {
-    /// It has no blob, or only lost ones that a hold keeps.
-    Nothing,
-    /// It has blobs that wait for collection. An open read may still use them.
-    Retired,
-    /// An object, an upload or a backup needs a blob there.
-    Needed,
-}
-
 impl Engine {
-    /// Whether anything would be missed without this drive: a blob that something refers to has a copy there. A write that
-    /// began under an older layout may make it true again, so a removal uses [`Self::judge_removal`].
-    /// Blobs without references may still lie there: they never get
-    /// another one, and count only while a hold may keep them and they are not lost. Goes over blob records up to the first
-    /// that is needed.
-    ///
-    /// # Errors
-    /// As the metadata store has them.
-    #[runtime::boxed]
-    pub async fn is_needed(&self, drive: DriveId) -> Result<bool, Failure> {
-        Ok(self.use_of(drive).await? == DriveUse::Needed)
-    }
-
-    pub(super) async fn use_of(&self, drive: DriveId) -> Result<DriveUse, Failure> {
-        let mut found = DriveUse::Nothing;
-        let (mut homes, mut from) = (Homes::default(), None);
-        let keeps_retired = self.keeps_retired().await?;
-        loop {
-            let mut there = Vec::new();
-            let mut look = |token, blob: BlobLocation| {
-                if blob.copies.iter().any(|copy| copy.drive == drive) {
-                    there.push((token, blob));
-                }
-            };
-            from = self.visit_blobs(from.as_ref(), PAGE, &mut look).await?;
-            for (token, blob) in there {
-                // One whose bucket nobody knows counts.
-                let Some(home) = homes.find(self, token, &blob).await? else {
-                    return Ok(DriveUse::Needed);
-                };
-                let is_kept =
-                    keeps_retired || self.is_referenced(home, Target::Blob(blob.id)).await?;
-                if !is_kept {
-                    found = DriveUse::Retired;
-                } else if !self.find_held_loss(home, &blob).await? {
-                    return Ok(DriveUse::Needed);
-                }
-            }
-            if from.is_none() {
-                return Ok(found);
-            }
-        }
-    }
-
     /// The copies that the records of blobs name on this drive. Goes over all blob records.
     ///
     /// # Errors

@@ -210,7 +210,7 @@ impl Engine {
             }
             false => {
                 tracing::warn!(%blob, "a blob that no object uses is lost: an older backup may need it");
-                self.find_held_loss(*home, &job.blob.location).await?;
+                self.report_held_loss(*home, &job.blob.location).await?;
                 self.remove_tasks(&job).await?;
                 Look::Done
             }

@@ -6,7 +6,7 @@ use object_records::hold::{self, Hold};
 use placement::{Drive, DriveRole, Layout, LayoutError};
 use types::{DriveId, NodeId, Revision, UnixMillis};
 
-use super::rebalance::DriveUse;
+use super::leftovers::Leftovers;
 use crate::engine::Engine;
 use crate::error::Failure;
 use crate::metadata::commit::Verdict;
@@ -48,7 +48,8 @@ pub struct DriveRemoval {
     layout_revision: Revision,
     /// The revision of the claim, unless the removal abandons the data.
     claim: Option<Revision>,
-    /// Set if the drives still have blobs that have lost their references, up to this revision.
+    leftovers: Leftovers,
+    /// Set if there are leftovers, which have lost their owners up to this revision.
     retired_by: Option<Revision>,
 }
 
@@ -61,14 +62,12 @@ impl Engine {
     pub async fn judge_removal(&self, leaving: Leaving) -> Result<DriveRemoval, RemovalError> {
         let mut removal = kv::transact(&self.inner.runtime, || self.claim_removal(leaving)).await?;
         for drive in &removal.drives {
-            match self.use_of(drive.id).await? {
-                DriveUse::Needed => return Err(RemovalError::NotEmpty(drive.id)),
-                DriveUse::Retired => {
-                    let settled = self.inner.kv.settled(Slices::ALL).await;
-                    removal.retired_by = Some(settled.map_err(Failure::from)?);
-                }
-                DriveUse::Nothing => {}
-            }
+            let leftovers = self.leftovers_on(drive.id).await?;
+            removal.leftovers.add(leftovers.ok_or(RemovalError::NotEmpty(drive.id))?);
+        }
+        if !removal.leftovers.is_empty() {
+            let settled = self.inner.kv.settled(Slices::ALL).await;
+            removal.retired_by = Some(settled.map_err(Failure::from)?);
         }
         Ok(removal)
     }
@@ -102,6 +101,7 @@ impl Engine {
             next,
             layout_revision: *revision,
             claim: None,
+            leftovers: Leftovers::default(),
             retired_by: None,
         })
     }
@@ -155,8 +155,14 @@ impl DriveRemoval {
     pub async fn may_be_read(&self) -> Result<bool, Failure> {
         let Some(retired_by) = self.retired_by else { return Ok(false) };
         self.engine.report_oldest_read().await?;
-        // Collection soon takes the blobs that no read has pinned, so those need not be told apart.
-        Ok(self.engine.horizon().await? < retired_by || !self.engine.pinned().await?.is_empty())
+        let engine = &self.engine;
+        if self.leftovers.has_retired {
+            // Collection soon takes the blobs that no read has pinned, so those need not be told apart.
+            return Ok(engine.horizon().await? < retired_by || !engine.pinned().await?.is_empty());
+        }
+        // Lost blobs stay as long as their hold, so neither that hold nor the pins of other blobs may delay the removal.
+        Ok(engine.read_horizon().await? < retired_by
+            || !engine.pinned().await?.is_disjoint(&self.leftovers.lost))
     }
 
     /// Stores the layout without the drives, and returns it. `None` if the layout has changed, or a drive that is not

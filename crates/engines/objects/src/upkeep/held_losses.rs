@@ -48,6 +48,19 @@ impl Engine {
         }
         Ok(is_lost)
     }
+
+    /// As [`Self::find_held_loss`], but only for health. A proof may read the whole blob, so a known loss needs no other.
+    pub(crate) async fn report_held_loss(
+        &self,
+        home: Home,
+        blob: &BlobLocation,
+    ) -> Result<(), Failure> {
+        let is_known = self.inner.upkeep.held_losses.lock().known.contains(&blob.id);
+        if !is_known {
+            self.find_held_loss(home, blob).await?;
+        }
+        Ok(())
+    }
 }
 
 #[cfg(test)]

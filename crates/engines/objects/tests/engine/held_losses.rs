@@ -10,7 +10,7 @@ use kv::interpose::{Call, Interposed, Interposer};
 use object_records::Record as _;
 use object_records::blob::Blob;
 use object_records::hold::{self, Adoption, Orphans, Switch};
-use objects::Leaving;
+use objects::{GetRequest, Leaving};
 use parking_lot::Mutex;
 use placement::{DriveRole, Layout};
 use types::{DriveId, UnixMillis};
@@ -222,4 +222,27 @@ async fn a_blob_that_is_collected_meanwhile_is_no_loss() {
     is_needed(&world, DriveId::new(1)).await;
     assert_eq!(blobs(&world).await, []);
     assert!(!is_reported(&world));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removal_waits_for_a_download_of_a_lost_blob() {
+    let world = World::new().await;
+    world.put("film", &bytes(6 << 20, 1)).await;
+    world.engine.put_hold("backup", UnixMillis(u64::MAX)).await.expect("a hold");
+    let blob = blobs(&world).await.pop().expect("a blob");
+    let download = world.engine.get_object(world.on("film").await, GetRequest::default()).await;
+    let download = download.expect("an object");
+    world.delete("film").await;
+    for index in TOO_MANY {
+        Harm::Delete.to(&world, &blob, index).await;
+    }
+    let leaving = drive_of(&blob, 4);
+    let draining = world.layout.with_change(leaving, |drive| drive.state = DriveRole::Draining);
+    let draining = draining.expect("listed");
+    store(&world, &draining).await;
+    assert!(world.engine.set_layout(draining, world.engine.geometry()));
+    let removal = world.engine.judge_removal(Leaving::Drive(leaving)).await.expect("not needed");
+    assert!(removal.may_be_read().await.expect("an answer"));
+    drop(download);
+    assert!(!removal.may_be_read().await.expect("an answer"));
 }
