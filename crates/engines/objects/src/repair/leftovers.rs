@@ -26,10 +26,6 @@ impl Leftovers {
         self.has_retired |= other.has_retired;
         self.lost.extend(other.lost);
     }
-
-    pub(super) fn is_empty(&self) -> bool {
-        !self.has_retired && self.lost.is_empty()
-    }
 }
 
 impl Engine {

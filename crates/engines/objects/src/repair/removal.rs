@@ -1,6 +1,6 @@
 //! Takes drives out of the stored layout. [`crate::metadata::layout_guard`] explains how this excludes concurrent writes.
 
-use kv::{Batch, Slices, control};
+use kv::{Batch, control};
 use object_records::Record as _;
 use object_records::hold::{self, Hold};
 use placement::{Drive, DriveRole, Layout, LayoutError};
@@ -65,9 +65,12 @@ impl Engine {
             let leftovers = self.leftovers_on(drive.id).await?;
             removal.leftovers.add(leftovers.ok_or(RemovalError::NotEmpty(drive.id))?);
         }
-        if !removal.leftovers.is_empty() {
-            let settled = self.inner.kv.settled(Slices::ALL).await;
-            removal.retired_by = Some(settled.map_err(Failure::from)?);
+        if removal.leftovers.has_retired {
+            // The settled revision of a sliced store may lie before the deletion.
+            removal.retired_by = Some(self.inner.kv.revision().await.map_err(Failure::from)?);
+        } else if !removal.leftovers.lost.is_empty() {
+            // These stay from one attempt to the next. With the present revision, new downloads would refuse each attempt.
+            removal.retired_by = Some(self.inner.upkeep.held_losses.lock().retired_by);
         }
         Ok(removal)
     }

@@ -224,25 +224,45 @@ async fn a_blob_that_is_collected_meanwhile_is_no_loss() {
     assert!(!is_reported(&world));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_removal_waits_for_a_download_of_a_lost_blob() {
-    let world = World::new().await;
-    world.put("film", &bytes(6 << 20, 1)).await;
+/// Holds the only blob, deletes its object "film" and loses it. Returns a draining drive with an intact shard of it.
+pub async fn lose_film(world: &World) -> Leaving {
     world.engine.put_hold("backup", UnixMillis(u64::MAX)).await.expect("a hold");
-    let blob = blobs(&world).await.pop().expect("a blob");
-    let download = world.engine.get_object(world.on("film").await, GetRequest::default()).await;
-    let download = download.expect("an object");
-    world.delete("film").await;
+    let blob = blobs(world).await.pop().expect("a blob");
+    assert!(world.delete("film").await);
     for index in TOO_MANY {
-        Harm::Delete.to(&world, &blob, index).await;
+        Harm::Delete.to(world, &blob, index).await;
     }
     let leaving = drive_of(&blob, 4);
     let draining = world.layout.with_change(leaving, |drive| drive.state = DriveRole::Draining);
     let draining = draining.expect("listed");
-    store(&world, &draining).await;
-    assert!(world.engine.set_layout(draining, world.engine.geometry()));
-    let removal = world.engine.judge_removal(Leaving::Drive(leaving)).await.expect("not needed");
+    store(world, &draining).await;
+    assert!(world.engine.set_layout(draining, erasure::Geometry::default_for(4)));
+    Leaving::Drive(leaving)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removal_waits_for_a_download_of_a_lost_blob() {
+    let world = World::new().await;
+    world.put("film", &bytes(6 << 20, 1)).await;
+    let download = world.engine.get_object(world.on("film").await, GetRequest::default()).await;
+    let download = download.expect("an object");
+    let leaving = lose_film(&world).await;
+    let removal = world.engine.judge_removal(leaving).await.expect("not needed");
     assert!(removal.may_be_read().await.expect("an answer"));
     drop(download);
+    assert!(!removal.may_be_read().await.expect("an answer"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_download_that_began_after_the_loss_was_found_delays_no_removal() {
+    let world = World::new().await;
+    world.put("film", &bytes(6 << 20, 1)).await;
+    let leaving = lose_film(&world).await;
+    drop(world.engine.judge_removal(leaving).await.expect("not needed"));
+    world.put("other", &bytes(6 << 20, 2)).await;
+    Crew::of(&world.engine).run("oldest-read").await;
+    let download = world.engine.get_object(world.on("other").await, GetRequest::default()).await;
+    let _download = download.expect("an object");
+    let removal = world.engine.judge_removal(leaving).await.expect("not needed");
     assert!(!removal.may_be_read().await.expect("an answer"));
 }

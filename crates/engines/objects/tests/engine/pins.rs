@@ -12,6 +12,7 @@ use runtime::SimClock;
 use types::DriveId;
 
 use crate::collect::collect;
+use crate::held_losses::lose_film;
 use crate::hooked::{Fate, hooked};
 use crate::repair::{Crew, blobs};
 use crate::sealing::write;
@@ -62,6 +63,21 @@ impl Bed {
             collect(&self.world.engine).await;
         }
         blobs(&self.world).await.len()
+    }
+
+    /// Loses the blob of "film" during `read` and a download of another object, and lets both be pinned.
+    async fn expect_removal_to_wait_only_for(&self, read: impl Send) {
+        let leaving = lose_film(&self.world).await;
+        self.world.put("other", &bytes(FILM, 2)).await;
+        let _other = self.open("other").await;
+        let removal = self.world.engine.judge_removal(leaving).await.expect("not needed");
+        self.blobs_after_a_while().await;
+        assert_eq!(self.horizon_age(), Duration::ZERO, "only pins remain");
+        assert!(removal.may_be_read().await.expect("an answer"));
+        drop(read);
+        self.blobs_after_a_while().await;
+        assert!(self.has_pins().await, "the other download is open");
+        assert!(!removal.may_be_read().await.expect("an answer"));
     }
 
     async fn has_pins(&self) -> bool {
@@ -161,4 +177,24 @@ async fn a_slow_download_of_parts_survives_their_reencoding_and_deletion() {
     );
     assert!(read(body).await.expect("the body") == contents.concat());
     assert_eq!(bed.blobs_after_a_while().await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removal_waits_only_for_the_pin_of_its_lost_blob() {
+    let bed = Bed::over(World::new().await, 5).await;
+    bed.world.put("film", &bytes(FILM, 1)).await;
+    let body = bed.open("film").await;
+    bed.expect_removal_to_wait_only_for(body).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removal_waits_for_the_pin_of_a_part_set_that_has_its_lost_blob() {
+    let bed = Bed::over(World::new().await, 5).await;
+    let world = &bed.world;
+    let upload = world.begin("film").await;
+    let etag = world.part("film", upload, 1, &bytes(PART, 1)).await.etag;
+    world.complete("film", upload, &[(1, &etag)]).await.expect("completed");
+    // A GET would also pin the blob of its first part.
+    let reader = bed.reader.open_object(world.on("film").await, None).await.expect("an object");
+    bed.expect_removal_to_wait_only_for(reader).await;
 }

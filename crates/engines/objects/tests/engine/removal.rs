@@ -5,7 +5,7 @@ use std::sync::Arc;
 use erasure::Geometry;
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _, stream};
-use kv::interpose::{Interposed, Interposer};
+use kv::interpose::{Call, Interposed, Interposer};
 use kv::{Batch, Kv, KvError, Outcome, Slices, Write, control};
 use object_records::{Kind, blob, kind_of};
 use objects::*;
@@ -282,5 +282,51 @@ async fn a_removal_sees_a_read_of_a_deleted_object_that_has_no_pin() {
     let removal = world.engine.judge_removal(Leaving::Drive(ONE)).await.expect("no object");
     assert!(removal.may_be_read().await.expect("an answer"));
     read(download.expect("an object").body).await.expect("the body");
+    assert!(!removal.may_be_read().await.expect("an answer"));
+}
+
+/// Runs a task once, before the next scan.
+#[derive(Default)]
+struct BeforeScan(Mutex<Option<BoxFuture<'static, ()>>>);
+
+#[async_trait::async_trait]
+impl Interposer for BeforeScan {
+    async fn before(&self, call: Call<'_>) -> Result<(), KvError> {
+        let task = self.0.lock().take_if(|_| call == Call::Scan);
+        if let Some(task) = task {
+            task.await;
+        }
+        Ok(())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn in_a_sliced_store_a_removal_sees_a_read_of_an_object_that_is_deleted_during_its_scan() {
+    let hook = Arc::new(BeforeScan::default());
+    let world = World::over(|_| Interposed::new(kv::memory::Memory::sliced(), hook.clone())).await;
+    world.put("film", &bytes(6 << 20, 1)).await;
+    let draining = world.layout.with_change(ONE, |drive| drive.state = DriveRole::Draining);
+    store(&world, &draining.expect("a drive")).await;
+    let (pause, paused) = tokio::sync::oneshot::channel();
+    let (resume, resumed) = tokio::sync::oneshot::channel();
+    let wait = async move {
+        pause.send(()).expect("a receiver");
+        resumed.await.expect("a sender");
+    };
+    *hook.0.lock() = Some(wait.boxed());
+    let meanwhile = async {
+        paused.await.expect("a sender");
+        // The read begins at the revision of the claim, which is still the settled one after the deletion.
+        Crew::of(&world.engine).run("oldest-read").await;
+        let download = world.engine.get_object(world.on("film").await, GetRequest::default()).await;
+        assert!(world.delete("film").await);
+        resume.send(()).expect("a receiver");
+        download.expect("an object")
+    };
+    let judge = world.engine.judge_removal(Leaving::Drive(ONE));
+    let (removal, download) = tokio::join!(judge, meanwhile);
+    let removal = removal.expect("no object");
+    assert!(removal.may_be_read().await.expect("an answer"));
+    read(download.body).await.expect("the body");
     assert!(!removal.may_be_read().await.expect("an answer"));
 }
