@@ -216,3 +216,8 @@ fn a_cached_object_that_no_machine_can_read_from_the_drives_makes_none_unready()
 fn a_lost_blob_of_a_backup_lets_a_drain_end() {
     replay(91845);
 }
+
+#[test]
+fn the_only_drive_of_a_founder_returns_to_its_snapshot_while_it_reaches_the_others() {
+    replay(96057);
+}

@@ -233,6 +233,7 @@ impl Clients {
         let to = server.s3_address();
         let request = request.signed(service, to, site.world.wall_time(server.machine));
         let name = format!("{service} {} {} at {server}", request.method, request.target);
+        let sent_at = site.world.now();
         let response = match request.send(&site.world, site.office, to).await {
             Ok(response) => response,
             Err(NoResponse::Unsent) => {
@@ -257,7 +258,9 @@ impl Clients {
         match response.status {
             400..500 if PASSING_REFUSALS.contains(&code.as_str()) => Ok(Answer::Failure(why)),
             300..500 if response.is_whole => {
-                Err(Finding::new("a valid request is not refused", why))
+                // A slow upload reads its answer long after the server gave it.
+                let evidence = format!("{why} (sent at {:.3} s)", sent_at.as_secs_f64());
+                Err(Finding::new("a valid request is not refused", evidence))
             }
             _ => Ok(Answer::Unknown(why)),
         }

@@ -68,9 +68,8 @@ impl Operator<'_> {
         const FATE: &str = "a drive returns in an earlier state";
         let site = self.site;
         let server = site.owner(drive);
-        // A server that has ended meanwhile starts on this image alone.
-        let has_ended = !server.is_running() || server.refusal().is_some();
-        let is_whole_machine = has_ended && server.drives().len() == 1;
+        // Even a running server starts on this image alone, if a fault ends it before it has looked at the drive.
+        let is_whole_machine = server.drives().len() == 1;
         let restore = || {
             site.world.restore_disk(drive.disk(), image);
             site.timeline.step(format_args!("{FATE}: {drive}"));
