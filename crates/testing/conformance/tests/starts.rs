@@ -4,7 +4,7 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use conformance::{Launch, Machine, Place, Scratch, back_off, undercroft};
+use conformance::{Launch, Machine, Place, Scratch, Server, back_off, undercroft};
 
 use crate::lifecycle::await_health;
 use crate::many_machines::impatient_fleet;
@@ -91,6 +91,35 @@ fn a_gateway_proves_that_the_only_replica_is_an_old_copy() {
     }
     exchange(&copy, &newest);
     machine.start().stop();
+}
+
+#[test]
+fn a_machine_that_has_served_an_old_copy_says_so_and_follows_the_others() {
+    let first = Machine::first(Place::Here);
+    first.start().stop();
+    let folders = ["drive", "meta"];
+    let image = Scratch::new();
+    let originals = folders.map(|name| first.home.path().join(name));
+    let copied = Command::new("cp").arg("-a").args(&originals).arg(image.path()).status();
+    assert!(copied.expect("cp starts").success());
+    let mut founder = first.start();
+    let others = [first.invite(Place::Here), first.invite(Place::Here)];
+    let servers = others.each_ref().map(Machine::start);
+    first.await_settled(3, 3);
+    founder.kill9();
+    for (name, original) in folders.iter().zip(&originals) {
+        std::fs::remove_dir_all(original).expect("a folder can be removed");
+        std::fs::rename(image.path().join(name), original).expect("a folder can be moved");
+    }
+
+    servers.iter().for_each(Server::freeze);
+    let mut old_copy = first.start();
+    servers.iter().for_each(Server::wake);
+    old_copy.await_new_start("It starts again");
+    let log = old_copy.log();
+    assert!(log.contains("are not part of the cluster"), "{log}");
+    assert!(!log.contains("acknowledged is kept"), "{log}");
+    first.await_answer(&["drive", "list"], |drives| drives[2].is_object());
 }
 
 #[test]

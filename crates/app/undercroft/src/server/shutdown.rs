@@ -7,12 +7,20 @@ use tokio::task::{JoinError, JoinHandle, JoinSet};
 use super::Start;
 use crate::signals::Signals;
 
+const OLD_COPY_SERVED: &str = "this machine has served an old copy of its drives, such as a snapshot, because the others \
+     did not reach it at its start. The writes that it acknowledged since then are not part of the cluster: have its \
+     clients repeat them";
+
 /// The others took this process for gone, and have ended what it was writing. It has to start again.
 #[derive(Debug, thiserror::Error)]
-#[error(
-    "this machine was cut off for so long that the others went on without it; what it had acknowledged is kept. It starts again"
-)]
-pub(crate) struct CutOff;
+pub(crate) enum CutOff {
+    #[error(
+        "this machine was cut off for so long that the others went on without it; what it had acknowledged is kept. It starts again"
+    )]
+    WritesKept,
+    #[error("{OLD_COPY_SERVED}. It starts again, and follows the others")]
+    OldCopy,
+}
 
 /// Runs both servers until a signal or until `cut_off` resolves, then lets them drain; before that another machine leads the
 /// metadata, so that clients of the others do not wait. A server that ends by itself ends the process.
@@ -50,9 +58,14 @@ pub(super) async fn until_asked(
         ended.context("a listener failed while it drained")??;
     }
     admin.await.context("the admin listener failed while it drained")??;
+    let is_old_copy = start.cluster.is_old_copy();
     if is_cut_off {
         tracing::warn!("cut off from the others: starting again");
-        return Err(CutOff.into());
+        let cause = if is_old_copy { CutOff::OldCopy } else { CutOff::WritesKept };
+        return Err(cause.into());
+    }
+    if is_old_copy {
+        bail!(OLD_COPY_SERVED);
     }
     tracing::info!("ended; everything that was acknowledged is kept");
     Ok(())

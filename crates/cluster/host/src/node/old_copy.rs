@@ -81,9 +81,16 @@ impl Node {
             clock.sleep(LOOK_EVERY).await;
         }
         self.listen_for_replicas(raft).await;
-        if !raft.is_old_copy() {
-            return Ok(());
+        if raft.is_old_copy() {
+            bail!("{OLD_COPY}");
         }
+        Ok(())
+    }
+
+    /// Stores the machines that have shown this one to be an old copy. Its own records may name none of them.
+    #[runtime::boxed]
+    pub async fn remember_callers(&self) {
+        let clock = &self.runtime.clock;
         let until = clock.monotonic() + GOSSIP_PATIENCE;
         while !self.directory.hears_anybody() && clock.monotonic() < until {
             clock.sleep(LOOK_EVERY).await;
@@ -94,6 +101,5 @@ impl Node {
         if let Err(error) = stored.await {
             tracing::warn!("the list of peers for the next start is not stored: {error:#}");
         }
-        bail!("{OLD_COPY}")
     }
 }
