@@ -291,7 +291,7 @@ impl Raft {
                 if refusals.is_empty() { "there is none".to_owned() } else { refusals.join("; ") };
             return Err(unavailable(format!("no metadata replica can be opened: {why}")));
         }
-        shared.check_lone_start().await;
+        shared.check_lone_start(lone_start::Occasion::Start).await;
         replicas.retain(|replica| !setup.fence.is_lost(replica.id));
         replicas.iter().for_each(|replica| replica.may_lead(true));
         let looks_half = replicas.iter().any(|replica| replica.machine.applied().importing);
@@ -383,6 +383,12 @@ impl Raft {
     /// Whether such a call has shown it.
     pub fn is_old_copy(&self) -> bool {
         self.shared.setup.fence.lone_start.is_refuted()
+    }
+
+    /// Whether it has shown that of the replicas with which this process started, and not only of a drive that returned
+    /// later. No write of this process is then part of the cluster.
+    pub fn started_on_old_copy(&self) -> bool {
+        self.shared.setup.fence.lone_start.started_on_old_copy()
     }
 
     /// The clock that it goes by.

@@ -35,9 +35,20 @@ const SKIPPED_TERMS_MAX: u64 = 1 << 20;
 pub(super) struct LoneStart {
     logs: Mutex<Option<StartingLogs>>,
     is_refuted: AtomicBool,
+    started_on_old_copy: AtomicBool,
+}
+
+/// When the replicas of a majority have opened.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Occasion {
+    /// With the store, so this process knows no other history.
+    Start,
+    /// While this process followed the voters that it knew.
+    ReturnedDrive,
 }
 
 struct StartingLogs {
+    occasion: Occasion,
     membership: Membership,
     /// The last entry of each replica of this process, by index.
     ends: BTreeMap<ReplicaId, u64>,
@@ -54,11 +65,16 @@ impl StartingLogs {
 }
 
 impl LoneStart {
-    fn begin(&self, membership: Membership, ends: BTreeMap<ReplicaId, u64>) {
+    fn begin(&self, occasion: Occasion, membership: Membership, ends: BTreeMap<ReplicaId, u64>) {
         if is_majority(&membership, |id| ends.contains_key(id)) {
             let contacted = BTreeSet::new();
-            *self.logs.lock() =
-                Some(StartingLogs { membership, ends, contacted, may_have_forked: false });
+            *self.logs.lock() = Some(StartingLogs {
+                occasion,
+                membership,
+                ends,
+                contacted,
+                may_have_forked: false,
+            });
         }
     }
 
@@ -75,6 +91,10 @@ impl LoneStart {
 
     pub(super) fn is_refuted(&self) -> bool {
         self.is_refuted.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn started_on_old_copy(&self) -> bool {
+        self.started_on_old_copy.load(Ordering::Relaxed)
     }
 
     /// Must be called before anything is sent to a replica of another process.
@@ -107,6 +127,7 @@ impl LoneStart {
         let Some(known) = proofs.iter().map(|claim| claim.index).max() else {
             return BTreeMap::new();
         };
+        self.started_on_old_copy.fetch_or(logs.occasion == Occasion::Start, Ordering::Relaxed);
         self.is_refuted.store(true, Ordering::Relaxed);
         // The replicas that had the entries are lost. The others may only have lagged, unless they are a majority too.
         let is_named = |id: &ReplicaId| proofs.iter().any(|claim| claim.id == *id);
@@ -130,7 +151,7 @@ fn last_entry(replica: &Replica) -> u64 {
 impl Shared {
     /// If the open replicas are a majority, asks the other members whether they know more. It must precede the first election.
     /// A member that does not answer cannot be waited for, because the majority has the right to go on without it.
-    pub(super) async fn check_lone_start(&self) {
+    pub(super) async fn check_lone_start(&self, occasion: Occasion) {
         let Some(lines) = &self.setup.lines else { return };
         let replicas = self.open_replicas();
         let last_id =
@@ -142,7 +163,7 @@ impl Shared {
         let Ok(stored) = stored.await else { return };
         let end = |replica: &Arc<Replica>| (replica.id, last_entry(replica));
         let lone_start = &self.setup.fence.lone_start;
-        lone_start.begin(stored.membership().clone(), replicas.iter().map(end).collect());
+        lone_start.begin(occasion, stored.membership().clone(), replicas.iter().map(end).collect());
         if !lone_start.is_in_doubt() {
             return;
         }
@@ -195,11 +216,15 @@ mod tests {
 
     /// The replicas 1 to `here` of `voters` have started with 100 entries.
     fn started(here: u64, voters: u64) -> LoneStart {
+        opened(Occasion::Start, here, voters)
+    }
+
+    fn opened(occasion: Occasion, here: u64, voters: u64) -> LoneStart {
         let ids = || (1..=voters).map(ReplicaId::from);
         let nodes: BTreeMap<_, _> = ids().map(|id| (id, ReplicaNode::default())).collect();
         let membership = Membership::new(vec![ids().collect()], nodes).expect("is valid");
         let start = LoneStart::default();
-        start.begin(membership, (1..=here).map(|id| (id.into(), 100)).collect());
+        start.begin(occasion, membership, (1..=here).map(|id| (id.into(), 100)).collect());
         start
     }
 
@@ -233,6 +258,17 @@ mod tests {
         late.permit_election();
         assert_eq!(refuted(&late, claim(1, 100)), []);
         assert_eq!(refuted(&late, claim(1, 101)), [1.into(), 2.into()]);
+    }
+
+    #[test]
+    fn an_old_drive_that_returns_to_a_running_process_does_not_condemn_its_start() {
+        for (occasion, is_condemned) in [(Occasion::Start, true), (Occasion::ReturnedDrive, false)]
+        {
+            let start = opened(occasion, 1, 1);
+            assert!(!start.started_on_old_copy());
+            assert_eq!(refuted(&start, claim(1, 101)), [1.into()]);
+            assert_eq!(start.started_on_old_copy(), is_condemned);
+        }
     }
 
     #[test]

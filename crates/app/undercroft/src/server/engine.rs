@@ -55,6 +55,10 @@ pub(super) async fn serve(
     };
     let engine = start_engine(config, start, carrier).await?;
     let served = serve_engine(config, start, followed, keys, engine.clone(), early).await;
+    // This comes first, because the engine may wait long for the metadata.
+    if let Some(node) = start.node.filter(|_| start.cluster.started_on_old_copy()) {
+        node.remember_callers().await;
+    }
     engine.stop().await;
     served
 }

@@ -150,9 +150,6 @@ async fn run_machine(
         traces.finish().await;
     }
     if let Some(node) = &node {
-        if cluster.is_old_copy() {
-            node.remember_callers().await;
-        }
         node.end().await;
     }
     let closed = cluster.close().await;

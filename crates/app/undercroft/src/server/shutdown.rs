@@ -58,7 +58,7 @@ pub(super) async fn until_asked(
         ended.context("a listener failed while it drained")??;
     }
     admin.await.context("the admin listener failed while it drained")??;
-    let is_old_copy = start.cluster.is_old_copy();
+    let is_old_copy = start.cluster.started_on_old_copy();
     if is_cut_off {
         tracing::warn!("cut off from the others: starting again");
         let cause = if is_old_copy { CutOff::OldCopy } else { CutOff::WritesKept };

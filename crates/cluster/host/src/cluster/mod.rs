@@ -526,8 +526,8 @@ impl Cluster {
     }
 
     /// Whether another machine has shown that the replicas here started from an old copy of their drives.
-    pub fn is_old_copy(&self) -> bool {
-        matches!(&self.store, metadata::Store::Replicas(replicas) if replicas.is_old_copy())
+    pub fn started_on_old_copy(&self) -> bool {
+        matches!(&self.store, metadata::Store::Replicas(replicas) if replicas.started_on_old_copy())
     }
 
     /// The directory of its single store, if it has one in `meta`.

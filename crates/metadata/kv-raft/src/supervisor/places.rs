@@ -9,6 +9,7 @@ use tokio::task::JoinHandle;
 
 use super::super::identity::{self, Found, Identity, Refusal};
 use super::super::ids::ReplicaId;
+use super::super::lone_start::Occasion;
 use super::super::options::Place;
 use super::super::replica::{self, NotOpened, Replica, Setup};
 use super::{Supervisor, text};
@@ -184,7 +185,7 @@ impl Supervisor {
                 let is_first = self.shared.open_replicas().is_empty();
                 self.shared.take_in(replica.clone());
                 if is_first {
-                    self.shared.check_lone_start().await;
+                    self.shared.check_lone_start(Occasion::ReturnedDrive).await;
                 }
                 replica.may_lead(!self.shared.setup.fence.is_lost(id));
             }
