@@ -38,7 +38,7 @@ impl Signals {
             tokio::select! {
                 _ = self.next() => {}
                 () = clock.sleep(SHUTDOWN_TIMEOUT) => {
-                    tracing::error!("the shutdown takes too long, perhaps because a disk hangs: exiting now. All acknowledged writes are kept");
+                    tracing::error!("the shutdown takes too long, perhaps because a disk hangs: exiting now. This exit loses no acknowledged write");
                     exit(1);
                 }
             }

@@ -68,7 +68,10 @@ impl LoneStart {
     fn begin(&self, occasion: Occasion, membership: Membership, ends: BTreeMap<ReplicaId, u64>) {
         if is_majority(&membership, |id| ends.contains_key(id)) {
             let contacted = BTreeSet::new();
-            *self.logs.lock() = Some(StartingLogs {
+            let mut logs = self.logs.lock();
+            // Replicas that open again during a doubt still continue the history on which that doubt began.
+            let occasion = logs.as_ref().map_or(occasion, |former| former.occasion);
+            *logs = Some(StartingLogs {
                 occasion,
                 membership,
                 ends,
@@ -220,12 +223,16 @@ mod tests {
     }
 
     fn opened(occasion: Occasion, here: u64, voters: u64) -> LoneStart {
+        let start = LoneStart::default();
+        open(&start, occasion, here, voters);
+        start
+    }
+
+    fn open(start: &LoneStart, occasion: Occasion, here: u64, voters: u64) {
         let ids = || (1..=voters).map(ReplicaId::from);
         let nodes: BTreeMap<_, _> = ids().map(|id| (id, ReplicaNode::default())).collect();
         let membership = Membership::new(vec![ids().collect()], nodes).expect("is valid");
-        let start = LoneStart::default();
         start.begin(occasion, membership, (1..=here).map(|id| (id.into(), 100)).collect());
-        start
     }
 
     fn claim(id: u64, index: u64) -> Claim {
@@ -267,6 +274,17 @@ mod tests {
             let start = opened(occasion, 1, 1);
             assert!(!start.started_on_old_copy());
             assert_eq!(refuted(&start, claim(1, 101)), [1.into()]);
+            assert_eq!(start.started_on_old_copy(), is_condemned);
+        }
+    }
+
+    #[test]
+    fn a_replica_that_opens_again_condemns_a_start_until_another_process_has_agreed() {
+        for (agreed_index, is_condemned) in [(100, true), (101, false)] {
+            let start = started(1, 1);
+            start.agreed(agreed_index);
+            open(&start, Occasion::ReturnedDrive, 1, 1);
+            assert_eq!(refuted(&start, claim(1, 150)), [1.into()]);
             assert_eq!(start.started_on_old_copy(), is_condemned);
         }
     }

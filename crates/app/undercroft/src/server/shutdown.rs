@@ -44,6 +44,10 @@ pub(super) async fn until_asked(
             bail!("the admin listener ended by itself");
         }
     };
+    if start.cluster.started_on_old_copy() {
+        // The error comes only after the whole shutdown, which a timeout or a second signal may cut short.
+        tracing::error!("{OLD_COPY_SERVED}");
+    }
     match is_cut_off {
         true => start.service.status("Cut off from the other machines: starting again"),
         false => start.service.stopping(),
