@@ -8,6 +8,10 @@ use sim_linux::{Dice, DiskModel, NameOrder, NetworkLine, SchedulingOdds};
 /// The format that the previous release writes.
 pub(crate) const FORMER_FORMAT: u32 = 4;
 
+/// Gives the late calls dice of their own, so that a seed without them is the same run as if they did not exist. This
+/// value spares the seeds that are kept for other faults.
+const LATE_CALLS_SALT: u64 = 25503 << 32;
+
 pub(crate) struct ClusterPlan {
     /// The number of drives of each machine; a gateway has none.
     pub(crate) drives: Vec<usize>,
@@ -22,6 +26,8 @@ pub(crate) struct ClusterPlan {
     pub(crate) has_own_meta: bool,
     pub(crate) is_versioned: bool,
     pub(crate) has_small_limits: bool,
+    /// Whether the weather lets calls arrive after their process has ended.
+    pub(crate) has_late_calls: bool,
     pub(crate) cores: usize,
     pub(crate) line: NetworkLine,
     /// Flags that all servers get.
@@ -34,7 +40,7 @@ pub(crate) struct ClusterPlan {
 }
 
 impl ClusterPlan {
-    pub(crate) fn draw(dice: &Dice) -> Self {
+    pub(crate) fn draw(seed: u64, dice: &Dice) -> Self {
         // Time grows with the square of the machines, so large clusters are rare.
         let machines = match dice.happens(0.05) {
             true => dice.within(6..=9) as usize,
@@ -59,6 +65,7 @@ impl ClusterPlan {
             has_own_meta: dice.happens(0.4),
             is_versioned: dice.happens(0.25),
             has_small_limits: dice.happens(0.6),
+            has_late_calls: !is_alone && Dice::new(seed ^ LATE_CALLS_SALT).happens(0.15),
             cores: dice.one_of(&[1, 2, 6]),
             line: NetworkLine { latency, ..NetworkLine::LOCAL },
             settings: draw_settings(dice),

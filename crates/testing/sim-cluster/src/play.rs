@@ -67,7 +67,7 @@ pub(crate) fn run(
     World::run(dice.split(), plan::draw_scheduling(&dice), async move |world: World| {
         let (sender, mut findings) = mpsc::unbounded();
         let timeline = Timeline::new(world.clone(), detail);
-        let site = Site::new(world.clone(), dice, timeline, programs, sender);
+        let site = Site::new(world.clone(), seed, dice, timeline, programs, sender);
         let finding = futures::select_biased! {
             finding = findings.next() => finding,
             verdict = play(&site).boxed_local().fuse() => verdict.err(),

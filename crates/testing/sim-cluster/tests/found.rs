@@ -221,3 +221,8 @@ fn a_lost_blob_of_a_backup_lets_a_drain_end() {
 fn the_only_drive_of_a_founder_returns_to_its_snapshot_while_it_reaches_the_others() {
     replay(96057);
 }
+
+#[test]
+fn a_late_call_of_a_killed_start_does_not_stop_collection() {
+    replay(200124);
+}

@@ -40,12 +40,13 @@ pub(crate) struct Site {
 impl Site {
     pub(crate) fn new(
         world: World,
+        seed: u64,
         dice: Dice,
         timeline: Timeline,
         programs: ProgramFiles,
         findings: UnboundedSender<Finding>,
     ) -> Rc<Self> {
-        let plan = ClusterPlan::draw(&dice);
+        let plan = ClusterPlan::draw(seed, &dice);
         let office =
             world.add_machine(Ipv4Addr::new(10, 0, 1, 1), 1, world.add_disk(plan.draw_disk(&dice)));
         let had_wrong_clock = Cell::new(false);

@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures::channel::oneshot;
 use serde_json::Value;
 use sim_linux::{DiskId, DiskImage, GuestCommand, MachineId, ProcessExit, ProcessId};
 
@@ -48,6 +49,8 @@ pub(crate) struct Server {
     pub(crate) is_stranded: Cell<bool>,
     /// Whether its last start has said that it waits for the metadata, and has not got it since.
     pub(crate) is_waiting: Cell<bool>,
+    /// Those who wait for its next start to open the cluster.
+    start_watchers: RefCell<Vec<oneshot::Sender<()>>>,
     /// The value of `--peer`.
     pub(crate) introduced_peer: RefCell<Option<String>>,
     /// The id in the log of its last start.
@@ -110,6 +113,7 @@ impl Site {
             refusal: RefCell::default(),
             is_stranded: Cell::new(false),
             is_waiting: Cell::new(false),
+            start_watchers: RefCell::default(),
             introduced_peer: RefCell::default(),
             node_id: RefCell::default(),
             zone: index.checked_rem(self.plan.zones),
@@ -330,6 +334,14 @@ impl Server {
         self.start(site);
     }
 
+    /// Returns when a start has read the metadata and opened its drives. Its engines start next.
+    pub(crate) async fn opens_cluster(&self) {
+        let (sender, opened) = oneshot::channel();
+        self.start_watchers.borrow_mut().push(sender);
+        // Dropping the sender is the signal.
+        let _ = opened.await;
+    }
+
     fn start(self: &Rc<Self>, site: &Rc<Site>) {
         let is_alive = self.process.get().is_some_and(|it| site.world.exit(it).is_none());
         if is_alive || !self.outages.borrow().is_empty() {
@@ -365,6 +377,7 @@ impl Server {
             self.is_waiting.set(false);
         } else if line.contains("cluster open") {
             self.is_waiting.set(false);
+            self.start_watchers.borrow_mut().clear();
         } else if line.contains("start it with --peer") {
             self.is_waiting.set(true);
             self.is_stranded.set(!self.names_a_peer(site, line));

@@ -1,5 +1,7 @@
 //! The faults that destroy nothing, and so may strike in any number and at any time.
 
+mod late_calls;
+
 use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::rc::Rc;
@@ -7,6 +9,7 @@ use std::time::Duration;
 
 use sim_linux::{Dice, DiskFault, DiskId, NetworkLine};
 
+use self::late_calls::LateCalls;
 use crate::clients::Clients;
 use crate::http::Request;
 use crate::site::{Drive, Outage, Server, Site, StopKind};
@@ -37,6 +40,7 @@ enum ActiveFault {
     /// All machines lose power, and start again before these drives are mounted.
     LateMounts(Vec<Rc<Drive>>),
     PausedWorker(&'static str),
+    LateCalls(LateCalls),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -51,8 +55,10 @@ enum LineFault {
     BytesPerSecond(u64),
 }
 
-/// The number of kinds that [`Weather::draw`] knows.
+/// The number of kinds from which each run draws its own. A change gives every seed another story.
 const KINDS: usize = 14;
+/// A further kind, on which the plan decides.
+const LATE_CALLS: usize = KINDS;
 
 pub(crate) struct Weather {
     site: Rc<Site>,
@@ -75,6 +81,9 @@ impl Weather {
         let share = dice.one_of(&[0.0, 0.1, 0.2, 0.5, 1.0]);
         let mut kinds: Vec<usize> = (0..KINDS).filter(|_| dice.happens(share)).collect();
         kinds.push(dice.index(KINDS));
+        if site.plan.has_late_calls {
+            kinds.extend(vec![LATE_CALLS; kinds.len()]);
+        }
         Self {
             site,
             kinds,
@@ -108,8 +117,7 @@ impl Weather {
             }
             site.timeline.step(format_args!("begins: {fault}"));
             let outages = self.begin(&fault).await;
-            let usual = dice.scale(SECOND / 2..=30 * SECOND);
-            self.wait(if dice.happens(0.04) { LONG_FAULT } else { usual }).await;
+            self.wait(fault.draw_duration(&dice)).await;
             site.timeline.step(format_args!("ends: {fault}"));
             self.active.borrow_mut().retain(|other| !Rc::ptr_eq(other, &fault));
             self.changed_at.set(site.world.now());
@@ -206,6 +214,7 @@ impl Weather {
             ActiveFault::Disk(_, _, fault) => {
                 matches!(fault, DiskFault::Hangs | DiskFault::Frozen | DiskFault::ReadsFail(1.0))
             }
+            ActiveFault::LateCalls(_) => false,
             _ => true,
         })
     }
@@ -267,6 +276,7 @@ impl Weather {
                 ActiveFault::LateMounts(late)
             }
             12 => ActiveFault::Unplugged(drive),
+            LATE_CALLS => ActiveFault::LateCalls(LateCalls::draw(site, server, dice)),
             _ => ActiveFault::PausedWorker(dice.one_of(&SLOW_WORKERS)),
         })
     }
@@ -336,6 +346,7 @@ impl Weather {
                 servers.iter().zip(outages).for_each(|(server, it)| server.end_outage(site, it));
             }
             ActiveFault::PausedWorker(name) => self.steer(name, "pause").await,
+            ActiveFault::LateCalls(calls) => self.send_late(calls).await,
         }
         Vec::new()
     }
@@ -356,23 +367,29 @@ impl Weather {
             ActiveFault::Unplugged(drive) => drive.plug_in(site),
             ActiveFault::LateMounts(drives) => drives.iter().for_each(|it| it.plug_in(site)),
             ActiveFault::PausedWorker(name) => self.steer(name, "resume").await,
+            ActiveFault::LateCalls(_) => {}
         }
     }
 
     /// Gives each of `routes` all its active faults.
     fn set_lines(&self, routes: &[Route]) {
-        for [from, to] in routes {
-            let is_it = |[a, b]: &Route| a.machine == from.machine && b.machine == to.machine;
-            let mut line = self.site.plan.line;
-            for fault in self.active.borrow().iter() {
-                if let ActiveFault::Lines(routes, fault) = &**fault
-                    && routes.iter().any(is_it)
-                {
-                    line = fault.applied_to(line);
-                }
-            }
-            self.site.world.set_line(from.machine, to.machine, line);
+        for route @ [from, to] in routes {
+            self.site.world.set_line(from.machine, to.machine, self.line(route));
         }
+    }
+
+    /// The line with all its active faults.
+    fn line(&self, [from, to]: &Route) -> NetworkLine {
+        let is_it = |[a, b]: &Route| a.machine == from.machine && b.machine == to.machine;
+        let mut line = self.site.plan.line;
+        for fault in self.active.borrow().iter() {
+            if let ActiveFault::Lines(routes, fault) = &**fault
+                && routes.iter().any(is_it)
+            {
+                line = fault.applied_to(line);
+            }
+        }
+        line
     }
 
     async fn steer(&self, worker: &str, order: &str) {
@@ -388,6 +405,16 @@ impl Weather {
 impl Drop for FrozenWeather<'_> {
     fn drop(&mut self) {
         self.0.freezes.set(self.0.freezes.get() - 1);
+    }
+}
+
+impl ActiveFault {
+    fn draw_duration(&self, dice: &Dice) -> Duration {
+        if let Self::LateCalls(calls) = self {
+            return calls.time_under_way();
+        }
+        let usual = dice.scale(SECOND / 2..=30 * SECOND);
+        if dice.happens(0.04) { LONG_FAULT } else { usual }
     }
 }
 
@@ -438,6 +465,7 @@ impl fmt::Display for ActiveFault {
                 write!(out, "all machines restart before the mount of {}", listed(drives))
             }
             Self::PausedWorker(name) => write!(out, "the worker {name} is paused"),
+            Self::LateCalls(calls) => calls.fmt(out),
         }
     }
 }
