@@ -8,8 +8,8 @@ use sim_linux::{Dice, DiskModel, NameOrder, NetworkLine, SchedulingOdds};
 /// The format that the previous release writes.
 pub(crate) const FORMER_FORMAT: u32 = 4;
 
-/// Gives the late calls dice of their own, so that a seed without them is the same run as if they did not exist. This
-/// value spares the seeds that are kept for other faults.
+/// Gives the late calls dice of their own, so that a seed without them is the same run as if they did not exist. With
+/// this value, no seed that `found.rs` keeps for another fault gets them.
 const LATE_CALLS_SALT: u64 = 25503 << 32;
 
 pub(crate) struct ClusterPlan {

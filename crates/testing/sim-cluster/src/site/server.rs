@@ -49,7 +49,7 @@ pub(crate) struct Server {
     pub(crate) is_stranded: Cell<bool>,
     /// Whether its last start has said that it waits for the metadata, and has not got it since.
     pub(crate) is_waiting: Cell<bool>,
-    /// Those who wait for its next start to open the cluster.
+    /// Senders that are dropped when the server logs `cluster open`.
     start_watchers: RefCell<Vec<oneshot::Sender<()>>>,
     /// The value of `--peer`.
     pub(crate) introduced_peer: RefCell<Option<String>>,

@@ -18,9 +18,9 @@ const START_PATIENCE: Duration = Duration::from_secs(3);
 pub(super) struct LateCalls {
     server: Rc<Server>,
     sender: LateSender,
-    /// From the moment that `sender` names to the first late call.
+    /// The time before the lines slow down.
     head_start: Duration,
-    /// From the first late call to the kill.
+    /// The time from then to the kill.
     last_moments: Duration,
     /// The latency of the late calls.
     delay: Duration,

@@ -57,7 +57,7 @@ enum LineFault {
 
 /// The number of kinds from which each run draws its own. A change gives every seed another story.
 const KINDS: usize = 14;
-/// A further kind, on which the plan decides.
+/// A further kind, which `ClusterPlan::has_late_calls` enables.
 const LATE_CALLS: usize = KINDS;
 
 pub(crate) struct Weather {
