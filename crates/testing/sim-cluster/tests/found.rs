@@ -226,3 +226,8 @@ fn the_only_drive_of_a_founder_returns_to_its_snapshot_while_it_reaches_the_othe
 fn a_late_call_of_a_killed_start_does_not_stop_collection() {
     replay(200124);
 }
+
+#[test]
+fn health_names_a_machine_whose_server_has_joined_again_on_an_empty_disk() {
+    replay(203390);
+}

@@ -249,7 +249,7 @@ impl ServerHealth {
         let own = Connectivity { reads_metadata: metadata.available, ..node.connectivity() };
         let mut answering = peers.connectivity.clone();
         answering.extend(this.map(|this| (this, Some(own))));
-        Some(MachinesReport { this, with_keyring, answering })
+        Some(MachinesReport { this, with_keyring, answering, urls: node.machines() })
     }
 
     /// Whether this process lacks the keyring while the cluster seals objects.

@@ -6,7 +6,7 @@ use host::node::Connectivity;
 use net::DriveState;
 use types::NodeId;
 
-use super::report::{DriveReport, Report};
+use super::report::{DriveReport, NodeCondition, NodeReport, Report};
 
 /// The facts that only a cluster of machines has.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -17,6 +17,8 @@ pub struct MachinesReport {
     pub with_keyring: BTreeSet<NodeId>,
     /// The machines that answer, this one included, and what each reaches; `None` for one of release 0.4.
     pub answering: BTreeMap<NodeId, Option<Connectivity>>,
+    /// The node URL of each machine that is neither banned nor removed.
+    pub urls: BTreeMap<NodeId, String>,
 }
 
 impl Report {
@@ -65,7 +67,23 @@ impl Report {
         running.map(|node| node.id).filter(move |id| is_late(*id))
     }
 
-    /// One sentence for each machine that lacks a line or the metadata, is late or is stopping.
+    /// The problem of a machine with drives that is down, while another one answers at its address. A machine that has
+    /// lost all its disks joins like that if it has the join secret, and nothing else says that its old drives stay away.
+    fn displacement(&self, node: &NodeReport) -> Option<String> {
+        let MachinesReport { answering, urls, .. } = self.machines.as_ref()?;
+        let former = node.id;
+        if answering.contains_key(&former) || node.condition() != NodeCondition::Down {
+            return None;
+        }
+        let url = urls.get(&former)?;
+        let successor = answering.keys().find(|id| urls.get(id) == Some(url))?;
+        Some(format!(
+            "machine {successor} has taken the address of machine {former}, {url}. Look for drives there that are not \
+             mounted. If they are lost, run `undercroft node remove {former} --forced`"
+        ))
+    }
+
+    /// One sentence for each machine that lacks a line, its address or the metadata, is late or is stopping.
     pub(super) fn line_problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
         let has_drives = |id: &NodeId| self.nodes.iter().any(|node| node.id == *id);
@@ -75,6 +93,7 @@ impl Report {
         for machine in self.late_machines() {
             problems.push(format!("machine {machine} did not answer in time and counts as lost"));
         }
+        problems.extend(self.nodes.iter().filter_map(|node| self.displacement(node)));
         for (from, cut) in self.cut_lines().into_iter().filter(|(_, cut)| !cut.is_empty()) {
             let names: Vec<String> = cut.iter().map(|to| format!("machine {to}")).collect();
             problems.push(format!(
@@ -88,5 +107,34 @@ impl Report {
             problems.extend(failing.map(|id| format!("machine {id} cannot read the metadata")));
         }
         problems
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::health::testing::{cluster, set_state};
+
+    fn machines(report: &mut Report) -> &mut MachinesReport {
+        report.machines.as_mut().expect("a cluster")
+    }
+
+    #[test]
+    fn a_machine_that_is_down_is_named_while_another_answers_at_its_address() {
+        let former = NodeId::new(3);
+        let successor = NodeId::new(4);
+        let url = "grpc://10.0.0.3:7400".to_owned();
+        let mut report = cluster(4, 1);
+        machines(&mut report).urls = [(former, url.clone()), (successor, url)].into();
+        assert_eq!(report.line_problems(), [""; 0], "both answer");
+
+        set_state(&mut report, 3, DriveState::Away);
+        machines(&mut report).answering.remove(&former);
+        let [problem] = &report.line_problems()[..] else { panic!("one problem") };
+        assert!(problem.starts_with(&format!("machine {successor} has taken")), "{problem}");
+        assert!(problem.contains(&format!("node remove {former} --forced")), "{problem}");
+
+        machines(&mut report).urls.insert(successor, "grpc://10.0.0.4:7400".to_owned());
+        assert_eq!(report.line_problems(), [""; 0], "it is only down");
     }
 }

@@ -1,6 +1,6 @@
 //! Reports for tests. Machines and drives are numbered from 1, and each machine is a zone.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use host::node::Connectivity;
 use placement::{Drive, DriveDomains, DriveRole, DriveTier, Layout};
@@ -65,6 +65,7 @@ pub(super) fn cluster(machines: u64, each: u64) -> Report {
         },
         machines: Some(MachinesReport {
             this: None,
+            urls: BTreeMap::new(),
             with_keyring: layout.nodes().into_iter().collect(),
             answering: layout
                 .nodes()

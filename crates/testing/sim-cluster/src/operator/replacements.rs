@@ -96,6 +96,7 @@ impl Operator<'_> {
         site.timeline.step(format_args!("{drive} gets an empty disk"));
         site.timeline.count("a drive is replaced");
         self.note_destruction();
+        site.owner(drive).former_node_id.take();
         drive.exchange(site);
         drive.is_accepted_empty.set(true);
         drive.plug_in(site);
@@ -117,7 +118,28 @@ impl Operator<'_> {
             let id = entry["id"].as_str().unwrap_or_default();
             Err(self.run(&server, &format!("drive replace {id}")).await.errors)
         });
-        if has_identity.await? { Ok(()) } else { Box::pin(self.replace_machine(&server)).await }
+        if !has_identity.await? {
+            return Box::pin(self.replace_machine(&server)).await;
+        }
+        Box::pin(self.remove_former_identity(&server)).await
+    }
+
+    /// A server that restarts itself on empty disks joins as a new machine. Health must then ask for the removal of the old.
+    async fn remove_former_identity(&self, server: &Server) -> Checked {
+        let site = self.site;
+        let Some(id) = server.former_node_id.take() else { return Ok(()) };
+        site.timeline.step(format_args!("{server} has joined as a new machine"));
+        let advice = format!("node remove {id} --forced");
+        let is_advised = async || {
+            let health = server.ask(site, "/health").await;
+            // The former release advises that only in its log.
+            match has_problem(&health, &advice) || server.runs_former_program(site) {
+                true => Ok(()),
+                false => Err(health["problems"].to_string()),
+            }
+        };
+        self.until(&format!("for the advice `{advice}`"), is_advised).await?;
+        self.remove(Removal::Machine(&id, None), true).await
     }
 
     pub(super) async fn replace_machine(&self, server: &Server) -> Checked {

@@ -55,6 +55,8 @@ pub(crate) struct Server {
     pub(crate) introduced_peer: RefCell<Option<String>>,
     /// The id in the log of its last start.
     node_id: RefCell<Option<String>>,
+    /// The id that it had before a start came up under another one.
+    pub(crate) former_node_id: RefCell<Option<String>>,
     pub(crate) zone: Option<usize>,
     pub(crate) is_gateway: bool,
     runs_former_release: Cell<bool>,
@@ -116,6 +118,7 @@ impl Site {
             start_watchers: RefCell::default(),
             introduced_peer: RefCell::default(),
             node_id: RefCell::default(),
+            former_node_id: RefCell::default(),
             zone: index.checked_rem(self.plan.zones),
             is_gateway: drives == 0,
             runs_former_release: Cell::new(false),
@@ -373,7 +376,11 @@ impl Server {
 
     fn follow_start(&self, site: &Site, line: &str) {
         if let Some((_, fields)) = line.split_once("reached by other nodes node=") {
-            self.node_id.replace(fields.split(' ').next().map(str::to_owned));
+            let id = fields.split(' ').next().map(str::to_owned);
+            let former = self.node_id.replace(id.clone());
+            if former != id {
+                self.former_node_id.replace(former);
+            }
             self.is_waiting.set(false);
         } else if line.contains("cluster open") {
             self.is_waiting.set(false);
