@@ -76,10 +76,14 @@ impl Report {
             return None;
         }
         let url = urls.get(&former)?;
-        let successor = answering.keys().find(|id| urls.get(id) == Some(url))?;
+        // A gateway may simply have got an address that was free.
+        let mut with_drives = self.nodes.iter().map(|other| other.id);
+        let successor =
+            with_drives.find(|id| answering.contains_key(id) && urls.get(id) == Some(url))?;
+        // The manual has the command for the removal, because it also says when that is not safe.
         Some(format!(
-            "machine {successor} has taken the address of machine {former}, {url}. Look for drives there that are not \
-             mounted. If they are lost, run `undercroft node remove {former} --forced`"
+            "machine {successor} has taken the address of machine {former}, {url}. Mount the drives of the latter and \
+             restart its server, or remove it if they are permanently lost: see docs/operate/replace.md"
         ))
     }
 
@@ -125,16 +129,21 @@ mod tests {
         let successor = NodeId::new(4);
         let url = "grpc://10.0.0.3:7400".to_owned();
         let mut report = cluster(4, 1);
-        machines(&mut report).urls = [(former, url.clone()), (successor, url)].into();
+        machines(&mut report).urls = [(former, url.clone()), (successor, url.clone())].into();
         assert_eq!(report.line_problems(), [""; 0], "both answer");
 
         set_state(&mut report, 3, DriveState::Away);
         machines(&mut report).answering.remove(&former);
         let [problem] = &report.line_problems()[..] else { panic!("one problem") };
         assert!(problem.starts_with(&format!("machine {successor} has taken")), "{problem}");
-        assert!(problem.contains(&format!("node remove {former} --forced")), "{problem}");
+        assert!(problem.contains(&format!("the address of machine {former}")), "{problem}");
 
         machines(&mut report).urls.insert(successor, "grpc://10.0.0.4:7400".to_owned());
         assert_eq!(report.line_problems(), [""; 0], "it is only down");
+
+        let gateway = NodeId::new(5);
+        machines(&mut report).answering.insert(gateway, None);
+        machines(&mut report).urls.insert(gateway, url);
+        assert_eq!(report.line_problems(), [""; 0], "a gateway has its address");
     }
 }

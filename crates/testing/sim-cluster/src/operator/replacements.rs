@@ -124,21 +124,21 @@ impl Operator<'_> {
         Box::pin(self.remove_former_identity(&server)).await
     }
 
-    /// A server that restarts itself on empty disks joins as a new machine. Health must then ask for the removal of the old.
+    /// A server that restarts itself on empty disks joins as a new machine. Health must then name the former one.
     async fn remove_former_identity(&self, server: &Server) -> Checked {
         let site = self.site;
         let Some(id) = server.former_node_id.take() else { return Ok(()) };
         site.timeline.step(format_args!("{server} has joined as a new machine"));
-        let advice = format!("node remove {id} --forced");
-        let is_advised = async || {
+        let problem = format!("has taken the address of machine {id}");
+        let is_named = async || {
             let health = server.ask(site, "/health").await;
-            // The former release advises that only in its log.
-            match has_problem(&health, &advice) || server.runs_former_program(site) {
+            // The former release says that only in its log.
+            match has_problem(&health, &problem) || server.runs_former_program(site) {
                 true => Ok(()),
                 false => Err(health["problems"].to_string()),
             }
         };
-        self.until(&format!("for the advice `{advice}`"), is_advised).await?;
+        self.until(&format!("for the problem \"{problem}\""), is_named).await?;
         self.remove(Removal::Machine(&id, None), true).await
     }
 

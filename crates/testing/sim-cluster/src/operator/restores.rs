@@ -117,9 +117,9 @@ impl Operator<'_> {
                 return Ok(None);
             }
             let said = result.errors + &result.output;
-            let urls: Vec<_> = site.servers().iter().map(|it| it.node_url(site)).collect();
+            let servers = site.servers();
             let nodes = server.ask(site, "/v1/nodes").await;
-            let exists = |node: &Value| urls.contains(&node["urls"][0].as_str().map(str::to_owned));
+            let exists = |node: &Value| servers.iter().any(|it| it.is_node(site, node));
             let gone = nodes.as_array().into_iter().flatten().filter(|node| !exists(node));
             let mut ids = gone.filter_map(|node| node["id"].as_str());
             let awaited = ids.find(|id| said.contains(&format!("machine {id}")));

@@ -436,6 +436,12 @@ impl Server {
         Some(format!("{}={}", self.node_id.borrow().as_ref()?, self.node_url(site)?))
     }
 
+    /// Whether an entry of `node list` stands for this machine, and not for a former one at its address.
+    pub(crate) fn is_node(&self, site: &Site, entry: &Value) -> bool {
+        let has_url = self.node_url(site).as_deref() == entry["urls"][0].as_str();
+        has_url && self.node_id.borrow().as_ref().is_none_or(|id| entry["id"] == **id)
+    }
+
     /// Whether a line of the log has one of [`Self::peers`] that does not wait itself among the known machines.
     fn names_a_peer(&self, site: &Site, line: &str) -> bool {
         let (_, known) = line.rsplit_once("known=").expect("the line lists the known machines");
