@@ -17,7 +17,7 @@ use runtime::disk::{Disk, Lock, Space};
 use types::{DriveId, RefillId};
 
 use crate::hang_watch::{HangWatch, WatchedCall};
-use crate::{DriveState, DriveStatus, ShardError, StoreOptions, identity};
+use crate::{DriveState, DriveStatus, Identity, OpenError, ShardError, StoreOptions, identity};
 
 /// The file system is asked for its room, and whether it is there, again after this long, or after
 /// [`REFRESH_BYTES`].
@@ -210,6 +210,15 @@ impl Drive {
     pub(crate) fn is_in_place(&self) -> io::Result<bool> {
         let lock = self.lock.read().clone();
         lock.map_or(Ok(false), |lock| lock.is_at(&self.dir.join("lock")))
+    }
+
+    /// Replaces `drive.json`, unless the drive has gone. The caller holds `identity_lock`. May wait.
+    pub(crate) fn write_identity(
+        &self,
+        identity: &Identity,
+        refill: Option<RefillId>,
+    ) -> Result<(), OpenError> {
+        identity::replace(&*self.disk, &self.dir, identity, refill, &|| self.is_in_place())
     }
 
     /// Whether [`Drive::is_in_place`] was found not to be.

@@ -1,5 +1,4 @@
-//! `drive.json`: who a drive is. Written once, when the drive is first used; and once more when a drive that was made
-//! again empty has been refilled.
+//! `drive.json`: who a drive is, and whether it may lack shards. A directory that has this file counts as the drive.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -120,21 +119,28 @@ pub(crate) fn write(
     if disk.exists(&path).map_err(|error| OpenError::io("look for", &path, &error))? {
         return Err(OpenError::AlreadyFormatted { path });
     }
-    replace(disk, dir, identity, refill)
+    replace(disk, dir, identity, refill, &|| Ok(true))
 }
 
-/// Writes the identity, atomically and durably, whatever is there.
+/// Writes the identity, atomically and durably, over any former one. `is_in_place` tells whether `dir` is still the
+/// drive: an identity in the mount point of a disk that has gone would make that directory pass for the drive.
 pub(crate) fn replace(
     disk: &dyn Disk,
     dir: &Path,
     identity: &Identity,
     refill: Option<RefillId>,
+    is_in_place: &dyn Fn() -> io::Result<bool>,
 ) -> Result<(), OpenError> {
     let (path, temp) = (path(dir), dir.join("drive.json.tmp"));
     let fail = |call: &'static str, path: &Path| {
         let path = path.to_owned();
         move |error: io::Error| OpenError::io(call, &path, &error)
     };
+    let check_in_place = || match is_in_place().map_err(fail("look for", dir))? {
+        true => Ok(()),
+        false => Err(OpenError::NotFormatted { dir: dir.to_owned() }),
+    };
+    check_in_place()?;
     match disk.remove(&temp) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
             return Err(OpenError::io("remove", &temp, &error));
@@ -142,6 +148,8 @@ pub(crate) fn replace(
         _ => {}
     }
     let file = disk.create(&temp).map_err(fail("create", &temp))?;
+    // The open file stays on its disk. If that vanishes after this check, the rename fails.
+    check_in_place().inspect_err(|_| drop(disk.remove(&temp)))?;
     file.write_at(&[io::IoSlice::new(&encode(identity, refill))], 0)
         .map_err(fail("write", &temp))?;
     file.sync().map_err(fail("sync", &temp))?;

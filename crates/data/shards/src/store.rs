@@ -8,7 +8,7 @@ use std::sync::mpsc::channel;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use runtime::disk::Disk;
+use runtime::disk::{Disk, Lock};
 use runtime::{Runtime, Thread, spawn_essential};
 use tokio::sync::{Semaphore, oneshot, watch};
 use types::{NodeId, RefillId};
@@ -85,11 +85,24 @@ pub(crate) struct Core {
     calls: Arc<Semaphore>,
 }
 
-fn lock_error(dir: &Path, error: &std::io::Error) -> OpenError {
-    match error.kind() {
+/// A drive's lock, and what its `drive.json` says.
+struct LockedDrive {
+    lock: Box<dyn Lock>,
+    identity: Identity,
+    refill: Option<RefillId>,
+}
+
+fn lock_drive(disk: &dyn Disk, dir: &Path) -> Result<LockedDrive, OpenError> {
+    let absent = || OpenError::NotFormatted { dir: dir.to_owned() };
+    // A directory that is no drive gets no lock file.
+    identity::read(disk, dir)?.ok_or_else(absent)?;
+    let lock = disk.lock(&dir.join("lock")).map_err(|error| match error.kind() {
         std::io::ErrorKind::WouldBlock => OpenError::Locked { dir: dir.to_owned() },
-        _ => OpenError::io("lock", dir, error),
-    }
+        _ => OpenError::io("lock", dir, &error),
+    })?;
+    // Again, because the lock tells from now on where the drive is. If the disk has just gone, it lies in the mount point.
+    let (identity, refill) = identity::read_with_refill(disk, dir)?.ok_or_else(absent)?;
+    Ok(LockedDrive { lock, identity, refill })
 }
 
 impl Store {
@@ -127,11 +140,10 @@ impl Store {
         node: NodeId,
         prepare: impl FnOnce() -> std::io::Result<()>,
     ) -> Result<(), OpenError> {
-        let absent = || OpenError::NotFormatted { dir: dir.to_owned() };
-        let (identity, refill) = identity::read_with_refill(disk, dir)?.ok_or_else(absent)?;
-        let _lock = disk.lock(&dir.join("lock")).map_err(|error| lock_error(dir, &error))?;
+        let LockedDrive { lock, identity, refill } = lock_drive(disk, dir)?;
         prepare().map_err(|error| OpenError::io("prepare", dir, &error))?;
-        identity::replace(disk, dir, &Identity { node, ..identity }, refill)
+        let is_in_place = || lock.is_at(&dir.join("lock"));
+        identity::replace(disk, dir, &Identity { node, ..identity }, refill, &is_in_place)
     }
 
     /// Who the drive at `dir` is; `None` when it was never formatted, or is not mounted.
@@ -153,9 +165,7 @@ impl Store {
         dir: &Path,
         options: StoreOptions,
     ) -> Result<Arc<Self>, OpenError> {
-        let absent = || OpenError::NotFormatted { dir: dir.to_owned() };
-        let (identity, refill) = identity::read_with_refill(&*disk, dir)?.ok_or_else(absent)?;
-        let lock = disk.lock(&dir.join("lock")).map_err(|error| lock_error(dir, &error))?;
+        let LockedDrive { lock, identity, refill } = lock_drive(&*disk, dir)?;
         let failed = |call| move |e: std::io::Error| OpenError::io(call, dir, &e);
         let cache = Arc::new(OpenFiles::new(options.open_files));
         let drive = Drive::new(disk, runtime, dir, identity.drive, lock, options);
@@ -224,25 +234,25 @@ impl Store {
     /// Writes `drive.json` again, which was lost or damaged while this store had the drive open. Blocks.
     ///
     /// # Errors
-    /// `Io`.
+    /// `Io`, or `NotFormatted` when the drive has gone.
     pub fn restore_identity(&self) -> Result<(), OpenError> {
         let drive = &self.core.drive;
         let _alone = drive.identity_lock.lock();
         let refill = *drive.refill.read();
-        identity::replace(&*drive.disk, &drive.dir, &self.identity, refill)
+        drive.write_identity(&self.identity, refill)
     }
 
     /// The drive lacks shards that records name on it, though it was not made again empty: see
     /// [`Store::format_for_refill`]. Blocks.
     ///
     /// # Errors
-    /// `Io` when that cannot be written down.
+    /// `Io` when that cannot be written down, `NotFormatted` when the drive has gone.
     pub fn refill(&self, refill: RefillId) -> Result<(), OpenError> {
         let drive = &self.core.drive;
         let _alone = drive.identity_lock.lock();
         // Before it is durable: the status reports it too early rather than too late.
         *drive.refill.write() = Some(refill);
-        identity::replace(&*drive.disk, &drive.dir, &self.identity, Some(refill))
+        drive.write_identity(&self.identity, Some(refill))
     }
 
     /// The drive has every shard again that records name on it. Ignored unless it waits for this very `refill`: it may
@@ -259,7 +269,7 @@ impl Store {
                 return Ok(());
             }
             drive.check_in_place()?;
-            let replaced = identity::replace(&*drive.disk, &drive.dir, &identity, None);
+            let replaced = drive.write_identity(&identity, None);
             replaced
                 .map_err(|error| ShardError::Io { drive: drive.id, message: error.to_string() })?;
             *drive.refill.write() = None;

@@ -1,15 +1,17 @@
 //! Directories and files that somebody removes, renames or replaces under a running store: nothing is acknowledged
 //! into the void, and a drive that is gone is away.
 
-use std::io::IoSlice;
+use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use crate::common::*;
-use runtime::disk::{Disk, RealDisk, SimDisk};
+use runtime::disk::{Call, Disk, Interposed, Interposer, RealDisk, SimDisk};
 use runtime::{Runtime, SimClock, SimEntropy};
 use shards::{DriveState, Presence, ScrubBudget, ShardError, ShardHeader, Store, StoreOptions};
+use types::{NodeId, RefillId};
 
 fn away<T>() -> Result<T, ShardError> {
     Err(ShardError::Away(identity().drive))
@@ -50,6 +52,59 @@ async fn a_write_into_a_drive_that_is_gone_is_not_acknowledged() {
             }
         }
     }
+}
+
+/// Takes the drive away before one call, and leaves its mount point.
+struct Unmounter {
+    drive: PathBuf,
+    calls_left: AtomicI64,
+}
+
+impl Interposer for Unmounter {
+    fn intercept<T>(
+        &self,
+        _: Call,
+        _: &Path,
+        inner: impl FnOnce() -> io::Result<T>,
+    ) -> io::Result<T> {
+        if self.calls_left.fetch_sub(1, Ordering::Relaxed) == 0 {
+            RealDisk.rename(&self.drive, &self.drive.with_file_name("away"))?;
+            RealDisk.create_dir_all(&self.drive)?;
+        }
+        inner()
+    }
+}
+
+/// Makes every change that writes `drive.json` again, and returns whether all succeeded.
+async fn rewrite_identity(disk: Arc<dyn Disk>, dir: &Path) -> bool {
+    let reassigned = Store::reassign(&*disk, dir, NodeId::new(9), || Ok(()));
+    let Ok(store) = Store::open(disk, Runtime::real(), dir, options()) else { return false };
+    let refill = RefillId::new(7);
+    let marked = store.refill(refill);
+    let restored = store.restore_identity();
+    let refilled = store.refilled(refill).await;
+    store.close().await;
+    reassigned.is_ok() && marked.is_ok() && restored.is_ok() && refilled.is_ok()
+}
+
+#[tokio::test]
+async fn the_mount_point_of_a_drive_that_vanishes_at_any_call_never_becomes_the_drive() {
+    for calls in 0..10_000 {
+        let root = soak::scratch();
+        let drive = root.path().join("drive");
+        Store::format(Arc::new(RealDisk), &drive, &identity()).expect("formatted");
+        let unmounter = Unmounter { drive: drive.clone(), calls_left: AtomicI64::new(calls) };
+        let disk = Interposed::new(RealDisk, Arc::new(unmounter));
+        let has_succeeded = rewrite_identity(disk, &drive).await;
+        let away = root.path().join("away");
+        if !away.exists() {
+            assert!(has_succeeded && calls > 30, "{calls} calls");
+            return;
+        }
+        assert_eq!(Store::identity(Arc::new(RealDisk), &drive), Ok(None), "call {calls}");
+        assert!(matches!(Store::identity(Arc::new(RealDisk), &away), Ok(Some(_))), "call {calls}");
+    }
+    panic!("the calls do not end");
 }
 
 #[tokio::test]

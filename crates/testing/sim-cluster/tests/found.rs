@@ -231,3 +231,8 @@ fn a_late_call_of_a_killed_start_does_not_stop_collection() {
 fn health_names_a_machine_whose_server_has_joined_again_on_an_empty_disk() {
     replay(203390);
 }
+
+#[test]
+fn the_mount_point_of_a_drive_that_leaves_during_the_start_does_not_become_the_drive() {
+    replay(105432);
+}

@@ -16,6 +16,7 @@ use tenancy::formats::is_format_3;
 use super::{Cluster, Found, Places, look_at};
 use crate::home::{self, CopyOwner, DriveSet, MachineFiles, Sealing};
 use crate::keyring::KeyringFiles;
+use crate::metadata::Marker;
 use crate::places::{META_INSIDE, SINGLE};
 
 /// How often the worker looks for a change of drives or keys.
@@ -76,7 +77,8 @@ impl Cluster {
             Arc::new(CopySources { carrier, places, engine, keyring, may_seal, is_format_3 });
         let owner = CopyOwner { cluster: self.record.id.clone(), node: self.node };
         let (kv, clock, source) = (self.kv.clone(), runtime.clock.clone(), sources.clone());
-        runtime::off_the_runtime(|| files.attach(owner, runtime, move || source.look()))?;
+        let marker = Marker::new(&self.record.id, self.store.engine()).text();
+        runtime::off_the_runtime(|| files.attach(owner, &marker, runtime, move || source.look()))?;
         Ok(CopyKeeper { files, sources, kv, clock, seen: None, verify_at: Duration::ZERO })
     }
 }

@@ -95,13 +95,15 @@ enum Outcome {
 }
 
 impl MachineFiles {
-    /// Starts to keep copies on the drives that `look` reports. The caller holds their locks. Blocks.
+    /// Starts to keep copies on the drives that `look` reports. The caller holds their locks, and has opened the store
+    /// that `marker` names. Blocks.
     ///
     /// # Errors
     /// When no place takes a file that is only in memory.
     pub(crate) fn attach(
         &self,
         owner: CopyOwner,
+        marker: &str,
         runtime: Runtime,
         look: impl Fn() -> (DriveSet, Sealing) + Send + Sync + 'static,
     ) -> anyhow::Result<()> {
@@ -110,9 +112,9 @@ impl MachineFiles {
         let home = inode(&paths.home);
         let is_home = |drive: &&PathBuf| home.is_some() && inode(&drive.join(META_INSIDE)) == home;
         let home_drive = paths.drives.iter().find(is_home).cloned();
-        if let Some(marker) = read_text(&*self.0.disk, &self.path(MARKER))? {
-            self.content().set(MARKER, &marker);
-        }
+        // The start may have replaced the marker that was loaded, which must not spread even if the home has just gone.
+        let in_home = read_text(&*self.0.disk, &self.path(MARKER))?;
+        self.content().set(MARKER, in_home.as_deref().map_or(marker, String::as_str));
         {
             // The time orders two starts that had no drive in common.
             let mut content = self.content();

@@ -31,6 +31,10 @@ fn text(files: &MachineFiles, name: &str) -> Option<String> {
     files.get(name).as_deref().cloned()
 }
 
+fn marker(engine: &str) -> String {
+    format!(r#"{{"v":1,"engine":"{engine}","cluster":"c"}}"#)
+}
+
 impl Machine {
     fn new(node: u64) -> Self {
         let (root, node) = (soak::scratch(), NodeId::new(node));
@@ -78,7 +82,20 @@ impl Machine {
         members: std::ops::RangeInclusive<u64>,
         may_roll_back: bool,
     ) -> MachineFiles {
-        let (files, ids) = (self.load().expect("read"), (1..=3).map(DriveId::new));
+        let files = self.load().expect("read");
+        let marker = text(&files, MARKER).unwrap_or_else(|| marker("single"));
+        self.attach(&files, &marker, members, may_roll_back);
+        files
+    }
+
+    fn attach(
+        &self,
+        files: &MachineFiles,
+        marker: &str,
+        members: std::ops::RangeInclusive<u64>,
+        may_roll_back: bool,
+    ) {
+        let ids = (1..=3).map(DriveId::new);
         let open = ids.zip(files.paths().drives.clone()).collect();
         let drives = DriveSet {
             open,
@@ -89,8 +106,7 @@ impl Machine {
         let key = self.keyring.as_ref().map(|keyring| keyring.newest(Purpose::Control).clone());
         let look = move || (drives.clone(), key.clone().map_or(Sealing::Plain, Sealing::Under));
         let owner = CopyOwner { cluster: "c".to_owned(), node: Some(self.node) };
-        files.attach(owner, Runtime::real(), look).expect("copied");
-        files
+        files.attach(owner, marker, Runtime::real(), look).expect("copied");
     }
 }
 
@@ -167,11 +183,27 @@ fn a_marker_that_changed_at_rest_survives_the_home() {
 }
 
 #[test]
+fn a_marker_that_the_start_has_replaced_stays_replaced_if_the_home_leaves_before_the_copies() {
+    let machine = Machine::new(1);
+    machine.write("a/meta/engine.json", &marker("single"));
+    machine.start();
+    let files = machine.load().expect("read");
+    let replicas = marker("replicas");
+    machine.write("a/meta/engine.json", &replicas);
+    machine.rename("a", "away");
+    machine.attach(&files, &replicas, 1..=3, false);
+    assert_eq!(text(&machine.load().expect("read"), MARKER).as_ref(), Some(&replicas));
+    machine.rename("away", "a");
+    files.spread().expect("copied");
+    assert_eq!(fs::read_to_string(machine.path("a/meta/engine.json")).expect("there"), replicas);
+}
+
+#[test]
 fn only_a_move_changes_the_marker_of_a_running_server() {
     let machine = Machine::new(1);
     let home = machine.path("a/meta");
     let mark = |engine: &str| {
-        let marker = format!(r#"{{"v":1,"engine":"{engine}","cluster":"c"}}"#);
+        let marker = marker(engine);
         machine.write("a/meta/engine.json", &marker);
         marker
     };

@@ -124,7 +124,7 @@ impl Marker {
         Ok(Self { cluster: stored.cluster, engine })
     }
 
-    fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         let (engine, moves, url, history) = match &self.engine {
             Engine::Single { moves } => ("single", *moves, None, None),
             Engine::Replicas(history) => ("replicas", false, None, Some(history.to_string())),
