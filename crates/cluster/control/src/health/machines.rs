@@ -82,8 +82,8 @@ impl Report {
             with_drives.find(|id| answering.contains_key(id) && urls.get(id) == Some(url))?;
         // The manual has the command for the removal, because it also says when that is not safe.
         Some(format!(
-            "machine {successor} has taken the address of machine {former}, {url}. Mount the drives of the latter and \
-             restart its server, or remove it if they are permanently lost: see docs/operate/replace.md"
+            "machine {successor} has taken the address of machine {former}, {url}. A server that starts without its \
+             disks joins as a new machine. Before you remove either, see docs/operate/replace.md"
         ))
     }
 
