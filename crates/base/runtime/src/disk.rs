@@ -9,6 +9,7 @@ pub mod conformance;
 mod interpose;
 mod real;
 mod sim;
+mod unmounter;
 
 use std::io;
 use std::path::Path;
@@ -16,6 +17,7 @@ use std::path::Path;
 pub use interpose::{Interposed, Interposer, SkipSyncs};
 pub use real::RealDisk;
 pub use sim::{Call, Fault, SimDisk};
+pub use unmounter::Unmounter;
 
 /// What direct writes are aligned to: the block size of every common file system and device.
 pub const DIRECT_ALIGN_BYTES: usize = 4096;

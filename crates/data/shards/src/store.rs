@@ -100,7 +100,7 @@ fn lock_drive(disk: &dyn Disk, dir: &Path) -> Result<LockedDrive, OpenError> {
         std::io::ErrorKind::WouldBlock => OpenError::Locked { dir: dir.to_owned() },
         _ => OpenError::io("lock", dir, &error),
     })?;
-    // Again, because the lock tells from now on where the drive is. If the disk has just gone, it lies in the mount point.
+    // Read the identity again: if the disk has just gone, the lock file is in the mount point.
     let (identity, refill) = identity::read_with_refill(disk, dir)?.ok_or_else(absent)?;
     Ok(LockedDrive { lock, identity, refill })
 }

@@ -1,14 +1,13 @@
 //! Directories and files that somebody removes, renames or replaces under a running store: nothing is acknowledged
 //! into the void, and a drive that is gone is away.
 
-use std::io::{self, IoSlice};
+use std::io::IoSlice;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use crate::common::*;
-use runtime::disk::{Call, Disk, Interposed, Interposer, RealDisk, SimDisk};
+use runtime::disk::{Disk, Interposed, RealDisk, SimDisk, Unmounter};
 use runtime::{Runtime, SimClock, SimEntropy};
 use shards::{DriveState, Presence, ScrubBudget, ShardError, ShardHeader, Store, StoreOptions};
 use types::{NodeId, RefillId};
@@ -54,27 +53,6 @@ async fn a_write_into_a_drive_that_is_gone_is_not_acknowledged() {
     }
 }
 
-/// Takes the drive away before one call, and leaves its mount point.
-struct Unmounter {
-    drive: PathBuf,
-    calls_left: AtomicI64,
-}
-
-impl Interposer for Unmounter {
-    fn intercept<T>(
-        &self,
-        _: Call,
-        _: &Path,
-        inner: impl FnOnce() -> io::Result<T>,
-    ) -> io::Result<T> {
-        if self.calls_left.fetch_sub(1, Ordering::Relaxed) == 0 {
-            RealDisk.rename(&self.drive, &self.drive.with_file_name("away"))?;
-            RealDisk.create_dir_all(&self.drive)?;
-        }
-        inner()
-    }
-}
-
 /// Makes every change that writes `drive.json` again, and returns whether all succeeded.
 async fn rewrite_identity(disk: Arc<dyn Disk>, dir: &Path) -> bool {
     let reassigned = Store::reassign(&*disk, dir, NodeId::new(9), || Ok(()));
@@ -93,16 +71,17 @@ async fn the_mount_point_of_a_drive_that_vanishes_at_any_call_never_becomes_the_
         let root = soak::scratch();
         let drive = root.path().join("drive");
         Store::format(Arc::new(RealDisk), &drive, &identity()).expect("formatted");
-        let unmounter = Unmounter { drive: drive.clone(), calls_left: AtomicI64::new(calls) };
-        let disk = Interposed::new(RealDisk, Arc::new(unmounter));
+        let unmounter = Arc::new(Unmounter::new(&drive));
+        unmounter.unmount_after(calls);
+        let disk = Interposed::new(RealDisk, unmounter.clone());
         let has_succeeded = rewrite_identity(disk, &drive).await;
-        let away = root.path().join("away");
-        if !away.exists() {
+        if !unmounter.has_unmounted() {
             assert!(has_succeeded && calls > 30, "{calls} calls");
             return;
         }
         assert_eq!(Store::identity(Arc::new(RealDisk), &drive), Ok(None), "call {calls}");
-        assert!(matches!(Store::identity(Arc::new(RealDisk), &away), Ok(Some(_))), "call {calls}");
+        let kept = Store::identity(Arc::new(RealDisk), &unmounter.aside());
+        assert!(matches!(kept, Ok(Some(_))), "call {calls}");
     }
     panic!("the calls do not end");
 }

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use host::home::HomeWitness;
 use host::metadata::cluster_move::ClusterMove;
 use host::metadata::{Engine, Foreign, Location, Marker, MetadataUrl, NotMarked, moved, outside};
 use host::records::tell_moved;
@@ -220,7 +221,7 @@ fn replace_marker(
     former: Option<Marker>,
     next: Marker,
 ) -> Result<(), TransferError> {
-    next.replace(disk, meta, former.as_ref()).map_err(|error| match error {
+    next.replace(disk, meta, &HomeWitness::of_marked(meta), former.as_ref()).map_err(|error| match error {
         NotMarked::Undone(error) => TransferError::Remember(format!("{error:#}")),
         NotMarked::Undecided(error) => {
             tracing::error!(
@@ -261,7 +262,11 @@ mod tests {
             assert!(found.engine == old || (forever && found.engine == new));
         }
         let disk = SimDisk::new(1 << 20, 1);
-        replace_marker(&disk, meta, None, Marker::new("c", new.clone())).expect("remembers");
+        let former = Marker::new("c", old);
+        let next = Marker::new("c", new.clone());
+        replace_marker(&disk, meta, None, next.clone()).expect_err("the directory has gone");
+        former.write(&disk, meta).expect("written");
+        replace_marker(&disk, meta, Some(former), next).expect("remembers");
         let found = Marker::read(&disk, meta).expect("reads").expect("is there");
         assert_eq!(found.engine, new);
     }

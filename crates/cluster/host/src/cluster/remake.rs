@@ -20,6 +20,7 @@ use super::standing::{ReplicaStanding, standing_of};
 use super::store::raft_place;
 use super::survey::{self, Seen};
 use super::{CLOSE_DEADLINE, cannot};
+use crate::home::HomeWitness;
 use crate::memory::MetadataMemory;
 use crate::metadata::cluster_move::{ClusterMove, departed};
 use crate::metadata::restore_note::{FormerMetadata, SharedStore};
@@ -32,6 +33,7 @@ use crate::records::Control;
 pub struct Remake<'a> {
     disk: &'a Arc<dyn Disk>,
     meta: &'a Path,
+    witness: HomeWitness,
     survey: Survey,
     seen: Vec<Seen>,
     // Nobody starts on these drives meanwhile.
@@ -81,6 +83,7 @@ impl<'a> Remake<'a> {
     /// # Errors
     /// When it is running, or a directory cannot be read.
     pub fn begin(disk: &'a Arc<dyn Disk>, mode: &Mode, meta: &'a Path) -> anyhow::Result<Self> {
+        let witness = HomeWitness::find(&**disk, meta);
         let seen = survey::look(disk, survey::slots(&**disk, mode, None)?);
         let at: Vec<_> = seen.iter().map(|s| (s.slot.path.as_path(), s.identity())).collect();
         let survey = Survey::new(disk, meta, &at)?;
@@ -95,7 +98,7 @@ impl<'a> Remake<'a> {
                 Err(error) => tracing::warn!("{error}"),
             }
         }
-        Ok(Self { disk, meta, survey, seen, _locks: locks })
+        Ok(Self { disk, meta, witness, survey, seen, _locks: locks })
     }
 
     /// The cluster that the drives belong to, if there are any.
@@ -358,7 +361,8 @@ impl<'a> Remake<'a> {
     /// When the disk fails: it says which store counts then.
     pub fn mark(&self, cluster: &str, engine: Engine) -> anyhow::Result<()> {
         let former = Marker::read(&**self.disk, self.meta)?;
-        Marker::new(cluster, engine).replace(&**self.disk, self.meta, former.as_ref())?;
+        let marker = Marker::new(cluster, engine);
+        marker.replace(&**self.disk, self.meta, &self.witness, former.as_ref())?;
         self.copy_marker();
         Ok(())
     }
@@ -378,7 +382,7 @@ impl<'a> Remake<'a> {
     /// When the disk fails.
     pub fn unmark(&self) -> anyhow::Result<()> {
         match self.survey.marker() {
-            Some(former) => former.write(&**self.disk, self.meta),
+            Some(former) => former.write_in_place(&**self.disk, self.meta, &self.witness),
             None => metadata::remove_marker(&**self.disk, self.meta),
         }?;
         self.copy_marker();

@@ -236,7 +236,7 @@ impl Opener<'_> {
             // A former process may have renamed it and failed to make that durable.
             return self.disk.sync_dir(self.meta).with_context(|| cannot("sync", self.meta));
         }
-        marker.write(&*self.disk, self.meta)
+        marker.write_in_place(&*self.disk, self.meta, &self.files.witness())
     }
 
     /// Tells replicas their drives.

@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 
 use super::copy::{CopyOwner, FileSet, MachineCopy};
 use super::names::{self, CERTIFICATE, CLOCK, FACTS, KEYS, MARKER, OLD_KEYS_COPY, REMADE};
-use super::{Content, HomePaths, check_private};
+use super::{Content, HomePaths, HomeWitness, check_private};
 use crate::places::{META_INSIDE, SINGLE};
 use crate::small_file::read_text;
 
@@ -82,6 +82,7 @@ pub(crate) fn copy_marker(disk: &dyn Disk, home: &Path, drives: &[PathBuf]) -> a
 
 /// The current version of all files.
 pub(super) fn content(disk: &dyn Disk, paths: &HomePaths) -> anyhow::Result<Content> {
+    let witness = HomeWitness::find(disk, &paths.home);
     let copies = FoundCopies::read(disk, &paths.home, &paths.drives);
     let (copied, key) = copies.open(disk, paths)?;
     let mut files = FileSet::default();
@@ -115,7 +116,7 @@ pub(super) fn content(disk: &dyn Disk, paths: &HomePaths) -> anyhow::Result<Cont
         files.0.extend(keys.map(|text| (KEYS.to_owned(), text.to_string())));
     }
     let generation = copies.newest().map_or(0, |copy| copy.generation);
-    Ok(Content { files, generation, key, ..Content::default() })
+    Ok(Content { files, generation, key, witness, ..Content::default() })
 }
 
 /// The newest copy of the access keys that an older program left.

@@ -16,6 +16,7 @@ mod place;
 mod spread;
 #[cfg(test)]
 mod tests;
+mod witness;
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -36,6 +37,7 @@ pub use names::{ADMIN_TOKEN, CERTIFICATE, COPY, FACTS, KEYRING, KEYS, MARKER, OL
 pub(crate) use names::{CLOCK, REMADE, RESTORE_NOTE};
 use spread::Spreader;
 pub(crate) use spread::{DriveSet, Sealing};
+pub use witness::HomeWitness;
 
 use crate::small_file::write_path;
 
@@ -78,6 +80,7 @@ struct Content {
     key: Option<Part>,
     /// Set while a change is only in memory.
     is_unsaved: bool,
+    witness: HomeWitness,
 }
 
 impl HomePaths {
@@ -131,6 +134,11 @@ impl MachineFiles {
     /// Where the files are.
     pub fn paths(&self) -> &HomePaths {
         &self.0.paths
+    }
+
+    /// What the home had when the files were read.
+    pub(crate) fn witness(&self) -> HomeWitness {
+        self.content().witness.clone()
     }
 
     /// The path of the file `name` in the home.

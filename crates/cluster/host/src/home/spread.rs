@@ -112,8 +112,11 @@ impl MachineFiles {
         let home = inode(&paths.home);
         let is_home = |drive: &&PathBuf| home.is_some() && inode(&drive.join(META_INSIDE)) == home;
         let home_drive = paths.drives.iter().find(is_home).cloned();
-        // The start may have replaced the marker that was loaded, which must not spread even if the home has just gone.
+        // The open store decides: the start may have replaced the marker that was loaded, and the home may have gone
+        // since. Only the home knows whether a move of the single store was cut short.
+        let is_single = |marker: &str| MarkedStore::of(marker) == Some(MarkedStore::Single);
         let in_home = read_text(&*self.0.disk, &self.path(MARKER))?;
+        let in_home = in_home.filter(|found| is_single(found) && is_single(marker));
         self.content().set(MARKER, in_home.as_deref().map_or(marker, String::as_str));
         {
             // The time orders two starts that had no drive in common.

@@ -1,11 +1,10 @@
 //! Starts and losses on real directories.
 #![allow(clippy::disallowed_methods, reason = "tests prepare and damage directories")]
 
-use std::sync::atomic::{AtomicI64, Ordering};
 use std::{fs, io};
 
 use keys::{Keyring, Purpose};
-use runtime::disk::{Call, Interposed, Interposer, RealDisk};
+use runtime::disk::{Call, Interposed, Interposer, RealDisk, Unmounter};
 use runtime::{RealEntropy, Runtime};
 use shards::{Identity, Store};
 use tempfile::TempDir;
@@ -184,18 +183,26 @@ fn a_marker_that_changed_at_rest_survives_the_home() {
 
 #[test]
 fn a_marker_that_the_start_has_replaced_stays_replaced_if_the_home_leaves_before_the_copies() {
-    let machine = Machine::new(1);
-    machine.write("a/meta/engine.json", &marker("single"));
-    machine.start();
-    let files = machine.load().expect("read");
-    let replicas = marker("replicas");
-    machine.write("a/meta/engine.json", &replicas);
-    machine.rename("a", "away");
-    machine.attach(&files, &replicas, 1..=3, false);
-    assert_eq!(text(&machine.load().expect("read"), MARKER).as_ref(), Some(&replicas));
-    machine.rename("away", "a");
-    files.spread().expect("copied");
-    assert_eq!(fs::read_to_string(machine.path("a/meta/engine.json")).expect("there"), replicas);
+    for has_stale_mount_point in [false, true] {
+        let machine = Machine::new(1);
+        machine.write("a/meta/engine.json", &marker("single"));
+        machine.start();
+        let files = machine.load().expect("read");
+        let replicas = marker("replicas");
+        machine.write("a/meta/engine.json", &replicas);
+        machine.rename("a", "away");
+        if has_stale_mount_point {
+            machine.write("a/meta/engine.json", &marker("single"));
+        }
+        machine.attach(&files, &replicas, 1..=3, false);
+        assert_eq!(text(&machine.load().expect("read"), MARKER).as_ref(), Some(&replicas));
+        if has_stale_mount_point {
+            machine.rename("a", "hidden");
+        }
+        machine.rename("away", "a");
+        files.spread().expect("copied");
+        assert_eq!(fs::read_to_string(files.path(MARKER)).expect("there"), replicas);
+    }
 }
 
 #[test]
@@ -292,38 +299,16 @@ fn sealing_follows_the_keyring_also_for_a_drive_that_was_away() {
     assert_eq!(fs::read_to_string(machine.start().path(KEYS)).expect("in plain"), "a secret");
 }
 
-/// Replaces a drive by an empty directory after a number of calls to it.
-struct Unmounter {
-    drive: PathBuf,
-    calls_left: AtomicI64,
-}
-
-impl Interposer for Unmounter {
-    fn intercept<T>(
-        &self,
-        _: Call,
-        path: &Path,
-        inner: impl FnOnce() -> io::Result<T>,
-    ) -> io::Result<T> {
-        if path.starts_with(&self.drive) && self.calls_left.fetch_sub(1, Ordering::Relaxed) == 0 {
-            fs::rename(&self.drive, self.drive.with_file_name("away"))?;
-            fs::create_dir(&self.drive)?;
-        }
-        inner()
-    }
-}
-
 #[test]
 fn a_drive_that_vanishes_at_any_call_leaves_its_mount_point_empty() {
     for calls in 0..1000 {
         let mut machine = Machine::new(1);
-        let unmounter =
-            Arc::new(Unmounter { drive: machine.path("a"), calls_left: AtomicI64::new(-1) });
+        let unmounter = Arc::new(Unmounter::new(&machine.path("a")));
         machine.disk = Interposed::new(RealDisk, unmounter.clone());
         let files = machine.start();
-        unmounter.calls_left.store(calls, Ordering::Relaxed);
+        unmounter.unmount_after(calls);
         files.put(KEYS, "a secret").expect("the other drives take it");
-        if !machine.path("away").exists() {
+        if !unmounter.has_unmounted() {
             assert!(calls > 10);
             return;
         }

@@ -21,6 +21,7 @@ use types::{BatchId, SessionId};
 use super::outside::{self, Outside};
 use super::restore_note::SharedStore;
 use super::{Engine, Location, Marker, MetadataUrl, SessionOwner, Whereabouts, moved};
+use crate::home::HomeWitness;
 use crate::records::{commit_alone, mark_moved};
 
 /// The end of the label of a move's session.
@@ -213,8 +214,11 @@ impl MoveFollower {
         record: &ClusterMove,
     ) {
         let marked = runtime::off_the_runtime(|| {
-            Marker::new(&self.cluster, Engine::Outside(url.to_owned()))
-                .write(&*self.disk, &self.dir)?;
+            Marker::new(&self.cluster, Engine::Outside(url.to_owned())).write_in_place(
+                &*self.disk,
+                &self.dir,
+                &HomeWitness::of_marked(&self.dir),
+            )?;
             moved::tell(&*self.disk, &self.local_dirs, &self.cluster, url)
                 .iter()
                 .for_each(|why| tracing::warn!("{why}"));

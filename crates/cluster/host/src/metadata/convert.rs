@@ -17,6 +17,7 @@ use runtime::disk::Disk;
 use tokio::sync::mpsc;
 
 use super::{Engine, Marker};
+use crate::home::HomeWitness;
 
 /// How long a copy may take: nobody is served meanwhile.
 const LIFE: Duration = Duration::from_secs(30 * 24 * 3600);
@@ -71,7 +72,8 @@ impl Conversion<'_> {
     pub(crate) async fn run(mut self) -> anyhow::Result<Arc<Raft>> {
         let cluster = self.options.cluster.clone();
         let moving = Engine::Single { moves: true };
-        Marker::new(&cluster, moving).write(&*self.disk, self.meta)?;
+        let witness = HomeWitness::of_marked(self.meta);
+        Marker::new(&cluster, moving).write_in_place(&*self.disk, self.meta, &witness)?;
         (self.reached)(Step::Marked)?;
         for dir in std::mem::take(&mut self.left) {
             remove_tree(&*self.disk, &dir)
@@ -130,7 +132,7 @@ impl Conversion<'_> {
         (self.reached)(Step::Compared)?;
         let former = Marker::new(cluster, Engine::Single { moves: true });
         let next = Marker::new(cluster, Engine::Replicas(raft.history()));
-        next.replace(&*self.disk, self.meta, Some(&former))?;
+        next.replace(&*self.disk, self.meta, &HomeWitness::of_marked(self.meta), Some(&former))?;
         let records = copied.count;
         tracing::info!(
             records,

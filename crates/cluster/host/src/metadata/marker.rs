@@ -9,9 +9,11 @@ use kv_raft::HistoryId;
 use runtime::disk::Disk;
 use serde::{Deserialize, Serialize};
 
+use crate::home::HomeWitness;
 pub use crate::home::MARKER;
 pub use crate::small_file::read_file;
 pub(crate) use crate::small_file::write_file;
+use crate::small_file::write_mounted;
 
 const VERSION: u32 = 1;
 
@@ -143,20 +145,37 @@ impl Marker {
         serde_json::to_string_pretty(&stored).unwrap_or_default() + "\n"
     }
 
-    /// Writes it into the metadata directory, which is made if need be: afterwards there is the old one, or this one.
+    /// Writes it into a new metadata directory, which is made if need be.
     ///
     /// # Errors
     /// When the disk fails.
     pub fn write(&self, disk: &dyn Disk, meta: &Path) -> anyhow::Result<()> {
-        write_file(disk, meta, MARKER, self.text().as_bytes())
-            .with_context(|| format!("cannot write {}", meta.join(MARKER).display()))
+        self.write_in_place(disk, meta, &HomeWitness::default())
     }
-}
 
-impl Marker {
-    /// As [`Marker::write`], in the place of `former`. A name that was changed and could not be made durable may be the
-    /// old one after a power cut, and what is written until then would be lost with the new store: so when that fails,
-    /// the former marker is put back before anybody goes on with the former store.
+    /// Writes it into the directory that `witness` was found in: afterwards there is the old one, or this one. A marker
+    /// in the mount point of a disk that has gone would count for nothing at the next start.
+    ///
+    /// # Errors
+    /// When the disk fails, or has gone.
+    pub(crate) fn write_in_place(
+        &self,
+        disk: &dyn Disk,
+        meta: &Path,
+        witness: &HomeWitness,
+    ) -> anyhow::Result<()> {
+        let path = meta.join(MARKER);
+        let is_mounted = || witness.check(disk).is_ok();
+        let write = || write_mounted(disk, &path, self.text().as_bytes(), &is_mounted);
+        let written = runtime::off_the_runtime(write);
+        // Also after a success, because the last sync may have reached only the mount point.
+        let written = witness.check(disk).and_then(|()| Ok(written?));
+        written.with_context(|| format!("cannot write {}", path.display()))
+    }
+
+    /// Writes it in the place of `former`. A name that was changed and could not be made durable may be the old one after
+    /// a power cut, and what is written until then would be lost with the new store: so when that fails, the former
+    /// marker is put back before anybody goes on with the former store.
     ///
     /// # Errors
     /// [`NotMarked`].
@@ -164,12 +183,13 @@ impl Marker {
         &self,
         disk: &dyn Disk,
         meta: &Path,
+        witness: &HomeWitness,
         former: Option<&Self>,
     ) -> Result<(), NotMarked> {
-        let Err(error) = self.write(disk, meta) else { return Ok(()) };
+        let Err(error) = self.write_in_place(disk, meta, witness) else { return Ok(()) };
         let undone = match former {
-            Some(former) => former.write(disk, meta),
-            None => remove(disk, meta),
+            Some(former) => former.write_in_place(disk, meta, witness),
+            None => remove(disk, meta).and_then(|()| witness.check(disk)),
         };
         Err(match undone {
             Ok(()) => NotMarked::Undone(error),
@@ -193,7 +213,9 @@ pub(crate) fn remove(disk: &dyn Disk, meta: &Path) -> anyhow::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use runtime::disk::SimDisk;
+    use std::sync::Arc;
+
+    use runtime::disk::{Interposed, RealDisk, SimDisk, Unmounter};
 
     use super::*;
 
@@ -247,6 +269,29 @@ mod tests {
         ] {
             assert!(Marker::parse(text.as_bytes()).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn a_replacement_fails_if_the_home_vanishes_at_any_call() {
+        let old = Marker::new("c", Engine::Single { moves: true });
+        let new = Marker::new("c", Engine::Replicas(history()));
+        for calls in 0..1000 {
+            let root = soak::scratch();
+            let home = root.path().join("home");
+            old.write(&RealDisk, &home).expect("written");
+            let witness = HomeWitness::find(&RealDisk, &home);
+            let unmounter = Arc::new(Unmounter::new(&home));
+            unmounter.unmount_after(calls);
+            let disk = Interposed::new(RealDisk, unmounter.clone());
+            let replaced = new.replace(&*disk, &home, &witness, Some(&old));
+            if !unmounter.has_unmounted() {
+                assert!(replaced.is_ok() && calls > 5, "{replaced:?} after {calls}");
+                return;
+            }
+            assert!(matches!(replaced, Err(NotMarked::Undecided(_))), "{replaced:?} after {calls}");
+            assert_eq!(RealDisk.list(&home).expect("listed").len(), 0, "call {calls}");
+        }
+        panic!("the calls do not end");
     }
 
     #[test]

@@ -182,6 +182,10 @@ impl RestoreFence {
             Some(remake) => remake,
             None => locked.insert(Remake::begin(&opener.disk, opener.mode, opener.meta)?),
         };
+        // A home that had gone before the drives were locked would take the marker in its mount point.
+        if note.stage != RestoreStage::Applied {
+            opener.files.witness().check(&*self.disk)?;
+        }
         if note.stage == RestoreStage::Notified {
             tracing::warn!(
                 "the metadata was restored on machine {origin}: this machine gives up its own"
