@@ -83,7 +83,7 @@ impl Report {
         // The manual has the command for the removal, because it also says when that is not safe.
         Some(format!(
             "machine {successor} has taken the address of machine {former}, {url}. A server that starts without its \
-             disks joins as a new machine. Before you remove either, see docs/operate/replace.md"
+             disks joins as a new machine. Check its mounts, and see docs/operate/replace.md before you remove either"
         ))
     }
 

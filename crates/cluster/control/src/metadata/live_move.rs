@@ -264,7 +264,8 @@ mod tests {
         let disk = SimDisk::new(1 << 20, 1);
         let former = Marker::new("c", old);
         let next = Marker::new("c", new.clone());
-        replace_marker(&disk, meta, None, next.clone()).expect_err("the directory has gone");
+        let refused = replace_marker(&disk, meta, None, next.clone());
+        assert!(matches!(refused, Err(TransferError::Remember(_))), "the directory has gone");
         former.write(&disk, meta).expect("written");
         replace_marker(&disk, meta, Some(former), next).expect("remembers");
         let found = Marker::read(&disk, meta).expect("reads").expect("is there");

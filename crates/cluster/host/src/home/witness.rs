@@ -29,7 +29,7 @@ impl HomeWitness {
         for file in &self.0 {
             ensure!(
                 disk.exists(file).unwrap_or(false),
-                "{} has vanished: mount the disk of the metadata directory again",
+                "{} has vanished: mount the disk of the metadata directory, or start again without it",
                 file.display()
             );
         }

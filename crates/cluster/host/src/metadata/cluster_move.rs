@@ -214,15 +214,14 @@ impl MoveFollower {
         record: &ClusterMove,
     ) {
         let marked = runtime::off_the_runtime(|| {
-            Marker::new(&self.cluster, Engine::Outside(url.to_owned())).write_in_place(
-                &*self.disk,
-                &self.dir,
-                &HomeWitness::of_marked(&self.dir),
-            )?;
+            let marker = Marker::new(&self.cluster, Engine::Outside(url.to_owned()));
+            let witness = HomeWitness::of_marked(&self.dir);
+            let marked = marker.write_in_place(&*self.disk, &self.dir, &witness);
+            // The move has taken effect, so the replicas are old even if the home is away.
             moved::tell(&*self.disk, &self.local_dirs, &self.cluster, url)
                 .iter()
                 .for_each(|why| tracing::warn!("{why}"));
-            anyhow::Ok(())
+            marked
         });
         let noted = async {
             commit_alone(target.kv(), self.runtime.clone(), record.note()?).await?;

@@ -175,7 +175,7 @@ impl Marker {
 
     /// Writes it in the place of `former`. A name that was changed and could not be made durable may be the old one after
     /// a power cut, and what is written until then would be lost with the new store: so when that fails, the former
-    /// marker is put back before anybody goes on with the former store.
+    /// marker is put back before the caller goes on with the former store.
     ///
     /// # Errors
     /// [`NotMarked`].
@@ -186,6 +186,7 @@ impl Marker {
         witness: &HomeWitness,
         former: Option<&Self>,
     ) -> Result<(), NotMarked> {
+        witness.check(disk).map_err(NotMarked::Undone)?;
         let Err(error) = self.write_in_place(disk, meta, witness) else { return Ok(()) };
         let undone = match former {
             Some(former) => former.write_in_place(disk, meta, witness),
@@ -288,7 +289,8 @@ mod tests {
                 assert!(replaced.is_ok() && calls > 5, "{replaced:?} after {calls}");
                 return;
             }
-            assert!(matches!(replaced, Err(NotMarked::Undecided(_))), "{replaced:?} after {calls}");
+            let error = replaced.expect_err("the home has gone");
+            assert_eq!(matches!(error, NotMarked::Undone(_)), calls == 0, "{error} after {calls}");
             assert_eq!(RealDisk.list(&home).expect("listed").len(), 0, "call {calls}");
         }
         panic!("the calls do not end");
