@@ -216,8 +216,8 @@ impl Door {
         tracing::info!(node = %joined.node.id, "a node has joined");
         for (former, url) in peers.iter().filter(|(_, url)| **url == knock.url) {
             tracing::warn!(
-                "an empty machine has joined at {url}, the address of node {former}. Mount that node's drives, or \
-                 remove it if they are lost: see docs/operate/replace.md"
+                "an empty machine has joined at {url}, the address of node {former}. Mount that node's drives. If they \
+                 are lost, check docs/operate/replace.md, and remove it: undercroft node remove {former} --forced"
             );
         }
         let history = self.history.filter(|_| !self.whereabouts.now().is_outside);
