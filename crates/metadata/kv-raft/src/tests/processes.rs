@@ -165,16 +165,20 @@ async fn writes_work_on_a_slow_line_and_the_status_says_when_they_stop() {
         assert!(!store.status().await.expect("answers").refuses_writes);
     }
 
-    machines.wires.set_round_trip(Duration::from_millis(1200));
+    // Each answer must take longer than the lease lasts. Otherwise one renews it now and then, and writes get through.
+    let lease = crate::lease::term(&machines.bed.options);
+    machines.wires.set_round_trip(lease + Duration::from_millis(600));
     all_show("the lapse is reported", |status| {
         let mut troubles = status.members.iter().filter_map(|member| member.trouble.as_ref());
         status.refuses_writes && troubles.any(|why| why.contains("ms to node"))
     })
     .await;
+    let refused = machines.stores[0].commit(id(4), put("/a", b"2")).await;
+    assert!(matches!(refused, Ok(Outcome::Unknown) | Err(KvError::Unavailable(_))), "{refused:?}");
 
     machines.wires.set_round_trip(Duration::ZERO);
     all_show("all is well", |status| !status.refuses_writes && status.warnings.is_empty()).await;
-    must(&machines.stores[1], 4, put("/b", b"2")).await;
+    must(&machines.stores[1], 5, put("/b", b"2")).await;
     for number in 0..3 {
         machines.stop(number).await;
     }
