@@ -15,6 +15,7 @@ x-node: &node
   image: undercroft:0.5.0
   command: [serve]
   init: true
+  # Each node has a volume for /tmp, where a restore decrypts its backup.
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
@@ -31,7 +32,7 @@ services:
       UNDERCROFT_S3_URL: http://127.0.0.1:9010
       UNDERCROFT_TABLES_URL: http://127.0.0.1:8010
     ports: ["127.0.0.1:9010:9000", "127.0.0.1:8010:8000", "127.0.0.1:9011:9001", "127.0.0.1:9012:9002"]
-    volumes: ["node1:/data"]
+    volumes: ["node1:/data", /tmp]
   node2:
     <<: *node
     environment:
@@ -40,7 +41,7 @@ services:
       UNDERCROFT_S3_URL: http://127.0.0.1:9020
       UNDERCROFT_TABLES_URL: http://127.0.0.1:8020
     ports: ["127.0.0.1:9020:9000", "127.0.0.1:8020:8000", "127.0.0.1:9021:9001", "127.0.0.1:9022:9002"]
-    volumes: ["node2:/data"]
+    volumes: ["node2:/data", /tmp]
   node3:
     <<: *node
     environment:
@@ -49,7 +50,7 @@ services:
       UNDERCROFT_S3_URL: http://127.0.0.1:9030
       UNDERCROFT_TABLES_URL: http://127.0.0.1:8030
     ports: ["127.0.0.1:9030:9000", "127.0.0.1:8030:8000", "127.0.0.1:9031:9001", "127.0.0.1:9032:9002"]
-    volumes: ["node3:/data"]
+    volumes: ["node3:/data", /tmp]
   node4:
     <<: *node
     environment:
@@ -58,7 +59,7 @@ services:
       UNDERCROFT_S3_URL: http://127.0.0.1:9040
       UNDERCROFT_TABLES_URL: http://127.0.0.1:8040
     ports: ["127.0.0.1:9040:9000", "127.0.0.1:8040:8000", "127.0.0.1:9041:9001", "127.0.0.1:9042:9002"]
-    volumes: ["node4:/data"]
+    volumes: ["node4:/data", /tmp]
 
 volumes:
   node1:

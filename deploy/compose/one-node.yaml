@@ -17,7 +17,8 @@ services:
       - 127.0.0.1:8000:8000 # tables
       - 127.0.0.1:9001:9001 # health and metrics, without credentials
       - 127.0.0.1:9002:9002 # the console
-    volumes: ["data:/data"]
+    # A restore decrypts its backup into /tmp.
+    volumes: ["data:/data", /tmp]
     init: true
     read_only: true
     cap_drop: [ALL]

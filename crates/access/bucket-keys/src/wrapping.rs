@@ -58,6 +58,8 @@ impl KeySources {
 #[derive(Clone)]
 pub struct BucketKeys {
     pub(crate) inner: Arc<SharedState>,
+    /// See [`Self::for_upkeep`].
+    ignores_switches: bool,
 }
 
 pub(crate) struct SharedState {
@@ -103,7 +105,14 @@ impl BucketKeys {
             writer,
             keychain,
         };
-        Ok(Self { inner: Arc::new(state) })
+        Ok(Self { inner: Arc::new(state), ignores_switches: false })
+    }
+
+    /// The same keys for work that only moves an object under its own named key, as to a standby. Disabling a key keeps
+    /// clients from the object, and must not endanger it.
+    #[must_use]
+    pub fn for_upkeep(&self) -> Self {
+        Self { ignores_switches: true, ..self.clone() }
     }
 
     /// The holder of this process's keyring.
@@ -141,7 +150,7 @@ impl BucketKeys {
             KeyChoice::Managed => None,
             KeyChoice::Named(key_id) => Some(KeyName::resolve(bucket.owner, key_id)?),
         };
-        if let Some(name) = &name {
+        if let Some(name) = name.as_ref().filter(|_| !self.ignores_switches) {
             self.require_enabled(bucket.owner, name).await?;
         }
         let slot = (bucket.id, name);
@@ -159,7 +168,7 @@ impl BucketKeys {
     pub async fn unwrap(&self, bucket: BucketId, wrapped: &[u8]) -> Result<DataKey, KeyError> {
         let id = sealing_key(wrapped).map_err(|_| KeyError::Damaged)?;
         let key = self.bucket_key(bucket, id).await?;
-        if let Some(name) = &key.name {
+        if let Some(name) = key.name.as_ref().filter(|_| !self.ignores_switches) {
             self.require_enabled(key.owner, name).await?;
         }
         let opened = key.secret.open(&bucket.to_bytes(), wrapped).map_err(|_| KeyError::Damaged)?;

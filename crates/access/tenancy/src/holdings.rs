@@ -18,6 +18,11 @@ const BLOCKING: [(ControlKind, &str); 4] = [
 ];
 const INTERNAL_BUCKET: &str =
     "backups of tables (list those of type ALL), or recovery logs that the server is removing";
+const KEPT_BUCKETS: &str = "objects that this site has set aside (see `undercroft site kept`)";
+/// The start of the names of buckets that a site has set aside.
+pub const KEPT_BUCKET_PREFIX: &str = "kept-";
+/// The buckets that are read to find the kind that blocks.
+const BUCKETS_SEEN: usize = 16;
 
 /// Selects the tenants whose leftovers are to be removed.
 pub type TenantFilter<'a> = &'a (dyn Fn(AccountId) -> bool + Sync);
@@ -47,10 +52,13 @@ impl LeftoverRemoval {
 /// Those of the store.
 #[runtime::boxed]
 pub async fn blocker(kv: &dyn Kv, tenant: AccountId) -> Result<Option<&'static str>, KvError> {
-    // ListBuckets hides the one internal bucket, so "buckets" would mislead.
-    let (buckets, _) = directory::list(kv, tenant, "", None, 2).await?;
-    if matches!(buckets.as_slice(), [(_, only)] if only.is_internal) {
-        return Ok(Some(INTERNAL_BUCKET));
+    // ListBuckets hides internal buckets, so "buckets" would mislead.
+    let (buckets, _) = directory::list(kv, tenant, "", None, BUCKETS_SEEN).await?;
+    if let Some((name, _)) = buckets.first()
+        && buckets.iter().all(|(_, entry)| entry.is_internal)
+    {
+        let is_kept = name.as_str().starts_with(KEPT_BUCKET_PREFIX);
+        return Ok(Some(if is_kept { KEPT_BUCKETS } else { INTERNAL_BUCKET }));
     }
     for (kind, noun) in BLOCKING {
         let range = range_of(kind, tenant)?;

@@ -3,8 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
+use aws_keys::FoundKey;
 use clap::Args;
-use control::backups::{BackupBucket, BackupSource, BackupUrl, BucketKey};
+use control::backups::{BackupBucket, BackupSource, BackupUrl, key_of_aws};
 use outbound::{OutboundClient, OutboundOptions};
 use runtime::Runtime;
 use runtime::disk::RealDisk;
@@ -23,40 +24,36 @@ pub struct BackupSourceArgs {
 }
 
 impl BackupSourceArgs {
-    /// The source that `text` names: a URL, or else a path. Contacts no server.
+    /// The source that `text` names: a URL, or else a path. Only a temporary key costs a request.
     ///
     /// # Errors
     /// When a URL is malformed, or has no key.
-    pub fn source(&self, text: &Path, runtime: &Runtime) -> anyhow::Result<BackupSource> {
+    pub(crate) async fn source(
+        &self,
+        text: &Path,
+        runtime: &Runtime,
+    ) -> anyhow::Result<BackupSource> {
         let Some(url) = text.to_str().filter(|text| text.contains("://")) else {
             return Ok(BackupSource::Path(crate::places::absolute(text)?));
         };
         let url: BackupUrl = url.parse().context("the URL of the backup cannot be used")?;
-        let key = bucket_key(self.backup_key_file.as_deref())?;
         let ca_file = self.backup_ca_file.clone();
         let options = OutboundOptions { allowed: Vec::new(), ca_file, uses_proxy: true };
         let tls = options.tls(&RealDisk).context("--backup-ca-file cannot be used")?;
         // The guard protects a server from the URLs of tenants. This one is the operator's own, as with `mirror`.
         let outbound = OutboundClient::unguarded(tls, options.proxies()?, runtime.clock.clone());
+        let key = match &self.backup_key_file {
+            Some(file) => bucket_key(file)?,
+            None => key_of_aws(outbound.clone(), runtime.clock.clone()).await?,
+        };
         Ok(BackupSource::Bucket(BackupBucket::new(url, key, outbound, runtime.clock.clone())))
     }
 }
 
-/// The key in `file`, or else the one that the AWS CLI would use. Blocks.
+/// The key in a key file. Blocks.
 ///
 /// # Errors
-/// When the file cannot be used, or there is no key.
-pub fn bucket_key(file: Option<&Path>) -> anyhow::Result<BucketKey> {
-    let variable = |name: &str| {
-        let value = std::env::var_os(name)?.to_string_lossy().into_owned();
-        Some(value).filter(|value| !value.is_empty())
-    };
-    let RemoteKey { credentials, region } = match file {
-        Some(file) => RemoteKey::of_file(file)?,
-        None => RemoteKey::of_aws(None, &variable)?.context(
-            "there is no key for the bucket of backups: give --backup-key-file, or set AWS_ACCESS_KEY_ID and \
-             AWS_SECRET_ACCESS_KEY",
-        )?,
-    };
-    Ok(BucketKey { credentials, region })
+/// When the file cannot be used.
+pub fn bucket_key(file: &Path) -> anyhow::Result<FoundKey> {
+    RemoteKey::of_file(file).map(FoundKey::from)
 }

@@ -17,7 +17,7 @@ use crate::output::progress;
 pub(crate) struct PlainBackup {
     fetched: FetchedBackup,
     // Not on a drive: nothing there may change before the operator agrees, and it may be a forgotten mount point.
-    _scratch: TempDir,
+    _scratch: Option<TempDir>,
 }
 
 impl PlainBackup {
@@ -36,11 +36,20 @@ impl BackupSourceArgs {
         runtime: &Runtime,
     ) -> anyhow::Result<PlainBackup> {
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-        let scratch = tempfile::Builder::new().prefix("undercroft-backup-").tempdir_in(temporary);
-        let scratch =
-            scratch.with_context(|| format!("cannot write to {}", temporary.display()))?;
-        let fetched =
-            self.source(text, runtime)?.fetch(&disk, keyring, scratch.path(), &progress).await;
+        let source = self.source(text, runtime).await?;
+        let mut scratch = None;
+        if runtime::off_the_runtime(|| source.needs_copy(&*disk)) {
+            let made = tempfile::Builder::new().prefix("undercroft-backup-").tempdir_in(temporary);
+            scratch = Some(made.with_context(|| {
+                format!(
+                    "nothing was changed: this backup needs a plain copy, and {} takes none. Name a directory \
+                     with room in TMPDIR, or in --drill for a drill",
+                    temporary.display()
+                )
+            })?);
+        }
+        let copy_dir = scratch.as_ref().map_or(temporary, TempDir::path);
+        let fetched = source.fetch(&disk, keyring, copy_dir, &progress).await;
         Ok(PlainBackup { fetched: fetched.context("nothing was changed")?, _scratch: scratch })
     }
 }

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
+use aws_keys::{FoundKey, KeySearch, UNASKED_SOURCES};
 use clap::{Args, ValueEnum};
 use minio_forms::aliases::{AliasFile, ServerAlias, config_dir};
 use mirror::{IdentityScope, MirrorOptions, MirrorPlace, MirrorReport, ServerPlace, StoreKind};
@@ -121,9 +122,13 @@ struct KeyFlags<'a> {
 }
 
 impl KeyFlags<'_> {
-    fn find(self, alias: Option<ServerAlias>) -> anyhow::Result<Option<RemoteKey>> {
+    async fn find(
+        self,
+        alias: Option<ServerAlias>,
+        search: &KeySearch,
+    ) -> anyhow::Result<Option<FoundKey>> {
         if let Some(file) = self.file {
-            return RemoteKey::of_file(file).map(Some);
+            return Ok(Some(RemoteKey::of_file(file)?.into()));
         }
         let credentials = match alias {
             _ if self.is_anonymous => Credentials::anonymous(),
@@ -132,9 +137,9 @@ impl KeyFlags<'_> {
                 secret_access_key: alias.secret_key,
                 session_token: Some(alias.session_token).filter(|it| !it.is_empty()),
             },
-            _ => return RemoteKey::of_aws(self.profile, &variable),
+            _ => return Ok(search.find(self.profile.map(str::to_owned)).await?),
         };
-        Ok(Some(credentials.into()))
+        Ok(Some(FoundKey { key: credentials.into(), region: None }))
     }
 }
 
@@ -162,11 +167,12 @@ fn alias(name: &str) -> Option<ServerAlias> {
 }
 
 /// `None` for a directory. `side` is `from` or `to`.
-fn server(
+async fn server(
     text: &str,
     side: &str,
     key: KeyFlags<'_>,
     kind: Option<ServerKind>,
+    search: &KeySearch,
 ) -> anyhow::Result<Option<MirrorPlace>> {
     let (first, rest) = text.split_once('/').unwrap_or((text, ""));
     let known = if text.contains("://") { None } else { alias(first) };
@@ -186,9 +192,10 @@ fn server(
             "name a server as http://HOST:PORT/BUCKET or https://HOST/BUCKET, not with {scheme}://"
         ),
     };
-    let Some(RemoteKey { credentials, region }) = key.find(known)? else {
+    let Some(FoundKey { key, region }) = key.find(known, search).await? else {
         bail!(
-            "there is no key for {}: give --{side}-key-file or --{side}-profile, or name an alias of mc",
+            "there is no key for {}: give --{side}-key-file or --{side}-profile, or name an alias of mc; \
+             {UNASKED_SOURCES}",
             endpoint.origin()
         );
     };
@@ -196,7 +203,7 @@ fn server(
     Ok(Some(MirrorPlace::Server(ServerPlace {
         endpoint,
         path: path.to_owned(),
-        credentials,
+        key,
         region,
         kind,
     })))
@@ -220,7 +227,7 @@ async fn first_signal() {
 }
 
 impl MirrorArgs {
-    fn places(&self) -> anyhow::Result<[MirrorPlace; 2]> {
+    async fn places(&self, search: &KeySearch) -> anyhow::Result<[MirrorPlace; 2]> {
         let from_key = KeyFlags {
             file: self.from_key_file.as_deref(),
             profile: self.from_profile.as_deref(),
@@ -231,7 +238,7 @@ impl MirrorArgs {
             profile: self.to_profile.as_deref(),
             is_anonymous: false,
         };
-        let from = match server(&self.from[0], "from", from_key, self.from_kind)? {
+        let from = match server(&self.from[0], "from", from_key, self.from_kind, search).await? {
             Some(_) if self.from.len() > 1 => {
                 bail!("only the drives of a MinIO can be several sources")
             }
@@ -248,7 +255,7 @@ impl MirrorArgs {
                 )
             }
         };
-        let to = match server(&self.to, "to", to_key, self.to_kind)? {
+        let to = match server(&self.to, "to", to_key, self.to_kind, search).await? {
             Some(server) => server,
             None => {
                 // A mistyped alias must not fill the local disk.
@@ -270,15 +277,18 @@ impl MirrorArgs {
     /// # Errors
     /// When a side cannot be opened.
     pub fn run(self) -> anyhow::Result<ExitCode> {
-        let (places, clock, bandwidth) =
-            (self.places()?, Runtime::real().clock, self.bandwidth.map(|it| it.0));
+        let clock = Runtime::real().clock;
+        let bandwidth = self.bandwidth.map(|it| it.0);
         ensure!(
             bandwidth.is_none_or(|it| it >= BANDWIDTH_MIN),
             "--bandwidth must be at least {}",
             ByteSize(BANDWIDTH_MIN)
         );
-        let outbound =
-            OutboundOptions { allowed: Vec::new(), ca_file: self.ca_file, uses_proxy: true };
+        let outbound = OutboundOptions {
+            allowed: Vec::new(),
+            ca_file: self.ca_file.clone(),
+            uses_proxy: true,
+        };
         let tls = outbound.tls(&RealDisk).context("--ca-file cannot be used")?;
         let client = OutboundClient::unguarded(tls, outbound.proxies()?, clock.clone());
         let options = MirrorOptions {
@@ -299,6 +309,8 @@ impl MirrorArgs {
             parallel: self.parallel.into(),
         };
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+        let search = KeySearch { outbound: client.clone(), clock: clock.clone() };
+        let places = runtime.block_on(self.places(&search))?;
         let report = runtime.block_on(Box::pin(mirror::run(
             places,
             options,

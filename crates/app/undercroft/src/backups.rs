@@ -132,8 +132,10 @@ fn bucket(url: &str, key_file: Option<&Path>) -> anyhow::Result<BackupDestinatio
         "--backup-key-file must be a file, because the server reads it for each backup"
     );
     // A missing key shows in health, and does not keep the store from serving.
-    let key_file = key_file.map(absolute).transpose()?;
-    let finder = BucketKeyFinder(Arc::new(move || bucket_key(key_file.as_deref())));
+    let finder = match key_file.map(absolute).transpose()? {
+        Some(file) => BucketKeyFinder::File(Arc::new(move || bucket_key(&file))),
+        None => BucketKeyFinder::Aws,
+    };
     Ok(BackupDestination::Bucket(url, finder))
 }
 

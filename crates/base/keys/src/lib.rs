@@ -19,7 +19,7 @@ mod token;
 pub use customer::CustomerKey;
 pub use keyring::{Keyring, KeyringError, Purpose};
 pub use part::{KeyId, NoKeyId, Part, sealing_key};
-pub use tenant::{Generation, TenantKeys, generation_of};
+pub use tenant::{Generation, OrderKey, TenantKeys, generation_of};
 pub use token::TokenHash;
 
 /// Why something could not be opened. It says no more: whoever tries should learn nothing.

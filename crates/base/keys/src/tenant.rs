@@ -26,23 +26,75 @@ use crate::part::{Part, SECRET_BYTES, cipher, open, seal};
 const VERSION: u8 = 1;
 const HEADER_BYTES: usize = 5;
 const SALT: &[u8] = b"undercroft tenant key 1";
+const WRAPPING_LABEL: &[u8] = b"undercroft order key 1";
 
 /// Which key of a tenant: it counts up whenever one of its parts is replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Generation(pub u32);
 
+/// The key that turns partition keys into what is stored for them, and so decides the order of a scan.
+#[derive(Clone)]
+pub struct OrderKey {
+    part: Part,
+    index: hmac::Key,
+}
+
+impl OrderKey {
+    /// The key with this secret.
+    pub fn new(part: Part) -> Self {
+        Self { index: hmac::Key::new(hmac::HMAC_SHA256, part.expose()), part }
+    }
+
+    /// The secret, for the other site of a pair.
+    pub fn expose(&self) -> &Part {
+        &self.part
+    }
+
+    /// What stands for a partition key in `table`, by its id.
+    pub fn partition(&self, table: u64, key: &[u8]) -> [u8; 16] {
+        let mut context = hmac::Context::with_key(&self.index);
+        context.update(&table.to_be_bytes());
+        context.update(key);
+        let tag = context.sign();
+        tag.as_ref().first_chunk().copied().unwrap_or_default()
+    }
+
+    /// Seals the key of another site under this one. No rotation changes either.
+    pub fn wrap(&self, other: &Self, entropy: &dyn Entropy) -> Vec<u8> {
+        other.part.wrap(&self.wrapping_key(), entropy)
+    }
+
+    /// Opens what [`Self::wrap`] made.
+    ///
+    /// # Errors
+    /// When it was wrapped under another key, or was changed.
+    pub fn unwrap(&self, wrapped: &[u8]) -> Result<Self, OpenError> {
+        Part::unwrap(wrapped, &self.wrapping_key()).map(Self::new)
+    }
+
+    fn wrapping_key(&self) -> Part {
+        let tag = hmac::sign(&self.index, WRAPPING_LABEL);
+        let secret = tag.as_ref().first_chunk().copied().unwrap_or_default();
+        Part::new(self.part.id(), Zeroizing::new(secret))
+    }
+}
+
 /// What a tenant's data is sealed with, and found by.
 pub struct TenantKeys {
     tenant: AccountId,
-    index: hmac::Key,
+    order: OrderKey,
     generations: BTreeMap<Generation, LessSafeKey>,
 }
 
 impl TenantKeys {
     /// Those of a tenant that can find its data, and not open any yet.
     pub fn new(tenant: AccountId, index: &Part) -> Self {
-        let index = hmac::Key::new(hmac::HMAC_SHA256, index.expose());
-        Self { tenant, index, generations: BTreeMap::new() }
+        Self { tenant, order: OrderKey::new(index.clone()), generations: BTreeMap::new() }
+    }
+
+    /// The key that orders the tables which this site has created.
+    pub fn order(&self) -> &OrderKey {
+        &self.order
     }
 
     /// Derives a generation from its parts: that of the cluster, that of the tenant on the cluster, and that of the tenant on the control
@@ -80,13 +132,9 @@ impl TenantKeys {
         open(cipher, place, header, rest)
     }
 
-    /// What stands for a partition key in `table`, by its id.
+    /// As [`OrderKey::partition`].
     pub fn partition(&self, table: u64, key: &[u8]) -> [u8; 16] {
-        let mut context = hmac::Context::with_key(&self.index);
-        context.update(&table.to_be_bytes());
-        context.update(key);
-        let tag = context.sign();
-        tag.as_ref().first_chunk().copied().unwrap_or_default()
+        self.order.partition(table, key)
     }
 }
 
@@ -158,6 +206,17 @@ mod tests {
             types::hex::encode(&keys().partition(7, b"key")),
             "8d1a4726f288efc9052750ff2cfaaa36"
         );
+    }
+
+    #[test]
+    fn only_the_own_order_key_opens_that_of_another_site() {
+        let own = OrderKey::new(part(1));
+        let other = OrderKey::new(part(2));
+        let wrapped = own.wrap(&other, &SimEntropy::new(1));
+        let opened = own.unwrap(&wrapped).expect("its own");
+        assert_eq!(opened.partition(7, b"key"), other.partition(7, b"key"));
+        assert_ne!(opened.partition(7, b"key"), own.partition(7, b"key"));
+        assert!(other.unwrap(&wrapped).is_err());
     }
 
     #[test]

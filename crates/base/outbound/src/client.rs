@@ -79,6 +79,12 @@ impl OutboundClient {
         Self(Arc::new(ConnectionPool::sized(guard, it.tls, it.proxies, it.clock, 4)))
     }
 
+    /// A client with the same authorities and proxies, for addresses that only the process's own environment names.
+    #[must_use]
+    pub fn without_guard(&self) -> Self {
+        self.for_service(OutboundGuard::open())
+    }
+
     /// The guard alone.
     pub fn guard(&self) -> &OutboundGuard {
         &self.0.connector.guard

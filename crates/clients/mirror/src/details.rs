@@ -155,17 +155,24 @@ impl VersionDetails {
 
     /// Whether both have the same headers, as far as listings show them, in whatever encoding.
     pub(crate) fn has_headers_of(&self, other: &Self) -> bool {
-        let comparable = |details: &Self| {
-            let all = details.headers.iter().map(|(name, value)| (name.clone(), decoded(value)));
-            let is_idle = |(name, value): &(String, String)| {
-                HEADERS[5..].contains(&name.as_str())
-                    || (name == HEADERS[0] && DEFAULT_TYPES.contains(&value.as_str()))
-                    || (name == HEADERS[1] && value == "aws-chunked")
-                    || value.is_empty()
-            };
-            Vec::from_iter(all.filter(|it| !is_idle(it)))
+        self.listed_difference(other).is_none()
+    }
+
+    /// A header that listings show, and in which the two differ.
+    pub(crate) fn listed_difference<'a>(&'a self, other: &'a Self) -> Option<&'a str> {
+        let comparable = |details: &Self, name: &str| {
+            let value = decoded(details.headers.get(name)?);
+            let is_idle = (name == HEADERS[0] && DEFAULT_TYPES.contains(&value.as_str()))
+                || (name == HEADERS[1] && value == "aws-chunked")
+                || value.is_empty();
+            (!is_idle).then_some(value)
         };
-        self.headers == other.headers || comparable(self) == comparable(other)
+        let names = self.headers.keys().chain(other.headers.keys()).map(String::as_str);
+        let mut listed = names.filter(|name| !HEADERS[5..].contains(name));
+        listed.find(|name| {
+            self.headers.get(*name) != other.headers.get(*name)
+                && comparable(self, name) != comparable(other, name)
+        })
     }
 
     /// A header that listings do not show, and in which the two differ.

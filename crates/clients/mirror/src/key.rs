@@ -355,11 +355,14 @@ impl KeyPair<'_> {
                 stored = self.describe(&**target, &self.to, other).await?;
             }
             let header = wanted.unlisted_difference(&stored);
-            if !wanted.has_headers_of(&stored) || (is_rewritten && header.is_some()) {
-                return Ok(Some(Mismatch::Metadata));
+            let mendable = wanted.listed_difference(&stored).or(header.filter(|_| is_rewritten));
+            if let Some(name) = mendable
+                && !self.job.swaps.has_mended(&self.to, version)
+            {
+                return Ok(Some(Mismatch::Metadata(name.to_owned())));
             }
-            // Some servers drop or respell these, so another copy would not help.
-            if let Some(name) = header {
+            // Some servers drop or respell a header, so another copy would not help.
+            if let Some(name) = mendable.or(header) {
                 self.note(
                     Severity::Left,
                     &format!("its header `{name}` differs in the target"),

@@ -1,5 +1,7 @@
 //! Puts a version of the source in the place of one that the target has.
 
+use std::collections::HashSet;
+
 use crate::content;
 use crate::copy::VersionCopy;
 use crate::fault::{FaultKind, MirrorFault, MirrorResult};
@@ -23,9 +25,29 @@ pub(crate) struct SwapTurns {
     turn: tokio::sync::Mutex<()>,
     /// The name of a version that was removed, and whose successor has not arrived.
     unfinished: parking_lot::Mutex<Option<String>>,
+    /// The versions that this run has copied again for their headers.
+    mended: parking_lot::Mutex<HashSet<MendedVersion>>,
+}
+
+#[derive(PartialEq, Eq, Hash)]
+struct MendedVersion {
+    name: String,
+    /// The date at the source, which a client's new headers change.
+    date_ns: i128,
+}
+
+impl MendedVersion {
+    fn new(to: &KeyAddress, version: &ListedVersion) -> Self {
+        Self { name: to.name(Some(&version.id)), date_ns: version.date_ns }
+    }
 }
 
 impl SwapTurns {
+    /// Whether this run has already copied `version` again for its headers.
+    pub(crate) fn has_mended(&self, to: &KeyAddress, version: &ListedVersion) -> bool {
+        self.mended.lock().contains(&MendedVersion::new(to, version))
+    }
+
     pub(crate) fn note_copy(&self, to: &KeyAddress, id: Option<&str>) {
         self.unfinished.lock().take_if(|name| *name == to.name(id));
     }
@@ -60,7 +82,12 @@ impl VersionSwap<'_> {
         match pair.ask(harm).await {
             Err(refusal) => pair.keep(&refusal, &replacement.difference(), version),
             Ok(permit) if harm == Harm::Repair => Box::pin(self.repair(&permit)).await?,
-            Ok(permit) => Box::pin(self.overwrite(harm, &permit)).await?,
+            Ok(permit) => {
+                Box::pin(self.overwrite(harm, &permit)).await?;
+                if let Mismatch::Metadata(_) = replacement.mismatch {
+                    pair.job.swaps.mended.lock().insert(MendedVersion::new(&pair.to, version));
+                }
+            }
         }
         Ok(())
     }

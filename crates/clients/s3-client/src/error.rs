@@ -1,5 +1,7 @@
 //! The failures of requests.
 
+use std::time::Duration;
+
 use http::{HeaderMap, StatusCode};
 use outbound::OutboundError;
 use serde::Deserialize;
@@ -8,6 +10,14 @@ use crate::parse_xml;
 
 const MESSAGE_MAX_CHARS: usize = 300;
 const REGION_MAX_BYTES: usize = 64;
+/// The words with which Alibaba's OSS, Tencent's COS and Huawei's OBS refuse a bucket in the path.
+const VIRTUAL_HOST_WORDS: [&str; 5] = [
+    "secondleveldomainforbidden",
+    "pathstyledomainforbidden",
+    "virtualhostdomainrequired",
+    "use virtual hosted style",
+    "virtual host domain is required",
+];
 
 /// A request has failed.
 #[derive(Debug, thiserror::Error)]
@@ -26,6 +36,8 @@ pub enum S3Error {
         message: String,
         /// The region to sign for, if the server names one.
         region: Option<String>,
+        /// The pause that the server asks for.
+        retry_after: Option<Duration>,
     },
     /// A key or a header has no form in HTTP.
     #[error("a header cannot be sent")]
@@ -83,6 +95,18 @@ impl S3Error {
         }
     }
 
+    /// The pause that a refusal asks for.
+    pub fn retry_after(&self) -> Option<Duration> {
+        match self {
+            Self::Refused { retry_after, .. } => *retry_after,
+            _ => None,
+        }
+    }
+
+    pub(crate) fn wants_virtual_host(&self) -> bool {
+        VIRTUAL_HOST_WORDS.iter().any(|words| self.mentions(words))
+    }
+
     /// Whether the code or the message of a refusal contains `words`, which are in lower case.
     pub(crate) fn mentions(&self, words: &str) -> bool {
         let Self::Refused { code, message, .. } = self else { return false };
@@ -102,7 +126,14 @@ impl S3Error {
         if let Some(region) = region.filter(|_| status.is_redirection()) {
             message = format!("{message}; use the address of the region {region}");
         }
-        Self::Refused { status, code: printable(&code), message, region: region.map(str::to_owned) }
+        let seconds = headers.get("retry-after").and_then(|it| it.to_str().ok()?.parse().ok());
+        Self::Refused {
+            status,
+            code: printable(&code),
+            message,
+            region: region.map(str::to_owned),
+            retry_after: seconds.map(Duration::from_secs),
+        }
     }
 }
 

@@ -1,7 +1,8 @@
-//! A client of any S3 server, in path style, over the guarded [`outbound::OutboundClient`].
+//! A client of any S3 server, over the guarded [`outbound::OutboundClient`].
 //!
-//! Servers differ, so a client learns from refusals: its bucket's region, the form of signatures, and the features that
-//! the [`Uploader`] must drop. It validates the root of each document, so that a wrong reply never reads as an empty one.
+//! Servers differ, so a client learns from refusals: its bucket's region, the need for a virtual-hosted address, the
+//! form of signatures, and the features that the [`Uploader`] must drop. It validates the root of each document, so that
+//! a wrong reply never reads as an empty one.
 //!
 //! Not here: retries after an outage. The callers know which requests may be repeated.
 
@@ -29,7 +30,7 @@ use outbound::{Endpoint, OutboundClient};
 use parking_lot::Mutex;
 use runtime::Clock;
 
-use crate::route::BucketRoute;
+use crate::route::{BucketRoute, RequestPath};
 use crate::sign::SpaceFolding;
 use crate::upload::ConcessionMemory;
 
@@ -41,7 +42,7 @@ pub use metadata::metadata_text;
 pub use observed::Observed;
 pub use reply::{EtagDigest, etag_is_digest, parse_document, parse_etag, parse_xml, root_element};
 pub use request::S3Request;
-pub use sign::Credentials;
+pub use sign::{ClientKey, Credentials, KeyRenewal};
 pub use upload::{
     BUFFERED_MAX_BYTES, SourceBytes, UploadChecksum, UploadDescription, UploadError, UploadFeature,
     UploadLayout, UploadPart, UploadReceipt, UploadSource, UploadStep, Uploader, even_parts,
@@ -57,6 +58,7 @@ struct ClientState {
     clock: Arc<dyn Clock>,
     bucket: String,
     identity: Option<Identity>,
+    renewal: Option<Arc<dyn KeyRenewal>>,
     route: Mutex<Arc<BucketRoute>>,
     concessions: ConcessionMemory,
 }
@@ -75,16 +77,22 @@ impl BucketClient {
         outbound: OutboundClient,
         clock: Arc<dyn Clock>,
         (endpoint, bucket): (Endpoint, &str),
-        credentials: Credentials,
+        key: impl Into<ClientKey>,
         region: &str,
     ) -> Self {
-        let route =
-            BucketRoute { endpoint, region: region.to_owned(), folding: SpaceFolding::Unicode };
+        let ClientKey { credentials, renewal } = key.into();
+        let route = BucketRoute {
+            endpoint,
+            region: region.to_owned(),
+            folding: SpaceFolding::Unicode,
+            is_virtual_hosted: false,
+        };
         Self(Arc::new(ClientState {
             outbound,
             clock,
             bucket: bucket.to_owned(),
             identity: credentials.into_identity(),
+            renewal,
             route: Mutex::new(Arc::new(route)),
             concessions: ConcessionMemory::default(),
         }))
@@ -102,6 +110,7 @@ impl BucketClient {
             clock: self.0.clock.clone(),
             bucket: bucket.to_owned(),
             identity: self.0.identity.clone(),
+            renewal: self.0.renewal.clone(),
             route: Mutex::new(route),
             concessions: ConcessionMemory::default(),
         }))
@@ -118,17 +127,18 @@ impl BucketClient {
 
     /// A request to an encoded path of the server, such as `/`.
     pub fn server(&self, method: Method, path: &str) -> S3Request {
-        S3Request::new(self.clone(), method, path.to_owned())
+        S3Request::new(self.clone(), method, RequestPath::OfServer(path.to_owned()))
     }
 
     /// A request to the bucket.
     pub fn bucket(&self, method: Method) -> S3Request {
-        S3Request::new(self.clone(), method, format!("/{}", sign::encode(&self.0.bucket, false)))
+        S3Request::new(self.clone(), method, RequestPath::InBucket(String::new()))
     }
 
     /// A request to an object.
     pub fn object(&self, method: Method, key: &str) -> S3Request {
-        S3Request::new(self.clone(), method, self.path_of(key))
+        let path = format!("/{}", sign::encode(key, true));
+        S3Request::new(self.clone(), method, RequestPath::InBucket(path))
     }
 
     /// The encoded path of an object, as `x-amz-copy-source` takes it.

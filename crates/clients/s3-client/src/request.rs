@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use aws_sigv4::http_request::SignableBody;
+use aws_smithy_runtime_api::client::identity::Identity;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
@@ -15,7 +16,7 @@ use outbound::{HttpReply, ReplyBody, RequestBody};
 use serde::de::DeserializeOwned;
 use xml::Element;
 
-use crate::route::BucketRoute;
+use crate::route::{BucketRoute, RequestPath};
 use crate::sign::{self, SigningScope, SpaceFolding};
 use crate::{BucketClient, S3Error, parse_document, root_element};
 
@@ -23,15 +24,15 @@ use crate::{BucketClient, S3Error, parse_document, root_element};
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// A page of 1,000 versions with the longest keys fits.
 const REPLY_MAX_BYTES: usize = 4 << 20;
-/// One correction of the region, and one of the folding.
-pub(crate) const CORRECTIONS_MAX: u32 = 2;
+/// One correction each of the region, the host name and the folding.
+pub(crate) const CORRECTIONS_MAX: u32 = 3;
 
 /// A request in the making.
 #[must_use]
 pub struct S3Request {
     pub(crate) client: BucketClient,
     method: Method,
-    path: String,
+    path: RequestPath,
     query: BTreeMap<&'static str, String>,
     pub(crate) headers: BTreeMap<String, Vec<u8>>,
     payload: SignableBody<'static>,
@@ -39,7 +40,7 @@ pub struct S3Request {
 }
 
 impl S3Request {
-    pub(crate) fn new(client: BucketClient, method: Method, path: String) -> Self {
+    pub(crate) fn new(client: BucketClient, method: Method, path: RequestPath) -> Self {
         Self {
             client,
             method,
@@ -157,7 +158,7 @@ impl S3Request {
     pub fn presigned_url(self, term: Duration) -> Option<String> {
         let route = self.client.route();
         let head = self.head(&route)?;
-        self.scope(&route)?.presign(&head, term)
+        self.scope(&route, self.client.0.identity.as_ref()?).presign(&head, term)
     }
 
     pub(crate) async fn element(self, root: &str) -> Result<Element, S3Error> {
@@ -168,8 +169,12 @@ impl S3Request {
     async fn exchange(mut self, accepted: &[u16]) -> Result<Response<ReplyBody>, S3Error> {
         let mut route = self.client.route();
         let mut corrections = 0;
+        let identity = match &self.client.0.renewal {
+            Some(renewal) => renewal.current().await.into_identity(),
+            None => self.client.0.identity.clone(),
+        };
         loop {
-            let head = self.signed_head(&route).ok_or(S3Error::Unsendable)?;
+            let head = self.signed_head(&route, identity.as_ref()).ok_or(S3Error::Unsendable)?;
             let body = match &mut self.body {
                 RequestBody::Repeatable(bytes) => RequestBody::Repeatable(bytes.clone()),
                 RequestBody::Streamed(stream) => RequestBody::Streamed(std::mem::take(stream)),
@@ -197,6 +202,9 @@ impl S3Request {
     fn corrected(&self, used: &BucketRoute, error: &S3Error) -> Option<BucketRoute> {
         let mut route = used.clone();
         match error {
+            _ if error.wants_virtual_host() && used.can_host(&self.client.0.bucket) => {
+                route.is_virtual_hosted = true;
+            }
             S3Error::Refused { region: Some(region), status, .. }
                 if *region != used.region || status.is_redirection() =>
             {
@@ -212,28 +220,28 @@ impl S3Request {
         (route != *used).then_some(route)
     }
 
-    fn signed_head(&self, route: &BucketRoute) -> Option<Request<()>> {
+    /// A client without a key has no `identity`.
+    fn signed_head(&self, route: &BucketRoute, identity: Option<&Identity>) -> Option<Request<()>> {
         let mut head = self.head(route)?;
-        if let Some(scope) = self.scope(route) {
-            scope.sign(&mut head, self.payload.clone())?;
+        if let Some(identity) = identity {
+            self.scope(route, identity).sign(&mut head, self.payload.clone())?;
         }
         Some(head)
     }
 
-    /// `None` for a client without a key.
-    fn scope<'a>(&'a self, route: &'a BucketRoute) -> Option<SigningScope<'a>> {
-        let identity = self.client.0.identity.as_ref()?;
+    fn scope<'a>(&self, route: &'a BucketRoute, identity: &'a Identity) -> SigningScope<'a> {
         let now = self.client.0.clock.now();
-        Some(SigningScope { identity, region: &route.region, folding: route.folding, now })
+        SigningScope { identity, region: &route.region, folding: route.folding, now }
     }
 
     fn head(&self, route: &BucketRoute) -> Option<Request<()>> {
-        let mut uri = route.endpoint.origin() + self.path.as_str();
+        let (endpoint, path) = route.address(&self.client.0.bucket, &self.path);
+        let mut uri = endpoint.origin() + path.as_str();
         for (index, (name, value)) in self.query.iter().enumerate() {
             uri.extend([if index == 0 { "?" } else { "&" }, *name, "=", value.as_str()]);
         }
-        let usual_port = if route.endpoint.is_tls { ":443" } else { ":80" };
-        let authority = route.endpoint.to_string();
+        let usual_port = if endpoint.is_tls { ":443" } else { ":80" };
+        let authority = endpoint.to_string();
         let host = authority.strip_suffix(usual_port).unwrap_or(&authority);
         let mut head = Request::builder().method(self.method.clone()).uri(uri).header("host", host);
         for (name, value) in &self.headers {

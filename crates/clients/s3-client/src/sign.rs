@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::fmt;
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use aws_sigv4::http_request::{
@@ -29,6 +30,28 @@ impl fmt::Debug for Credentials {
         f.debug_struct("Credentials")
             .field("access_key_id", &self.access_key_id)
             .finish_non_exhaustive()
+    }
+}
+
+/// The key of a client.
+#[derive(Clone, Debug)]
+pub struct ClientKey {
+    /// The first key.
+    pub credentials: Credentials,
+    /// The source of its successors, if it is temporary.
+    pub renewal: Option<Arc<dyn KeyRenewal>>,
+}
+
+/// A source of temporary keys.
+#[async_trait::async_trait]
+pub trait KeyRenewal: fmt::Debug + Send + Sync {
+    /// The key for the next request. While no new key can be had, it is the last one.
+    async fn current(&self) -> Credentials;
+}
+
+impl From<Credentials> for ClientKey {
+    fn from(credentials: Credentials) -> Self {
+        Self { credentials, renewal: None }
     }
 }
 

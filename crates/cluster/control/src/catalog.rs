@@ -189,6 +189,7 @@ pub static OPERATIONS: &[Entry] = &[
     Entry::local::<metadata::GetRecovery>(),
     Entry::local::<metadata::SearchDrives>(),
     Entry::local::<metadata::ListMissing>(),
+    Entry::local::<metadata::ExamineTableBackups>(),
 ];
 
 #[cfg(test)]

@@ -42,6 +42,7 @@ const ON_EVERY_SITE: &[&str] = &[
     // Its keys
     "enable_encryption",
     "disable_encryption",
+    "start_sealing",
     "rewrap_bucket_keys",
     "rotate",
     "export_secrets",
@@ -102,7 +103,7 @@ mod tests {
         set_password remove_password add_operator remove_operator create_group remove_group add_member remove_member \
         create_role update_role remove_role create_policy update_policy remove_policy attach_policy detach_policy \
         put_inline_policy remove_inline_policy create_provider remove_provider \
-        create_kms_key disable_kms_key enable_kms_key start_sealing set_prices remove_prices add_report remove_report \
+        create_kms_key disable_kms_key enable_kms_key set_prices remove_prices add_report remove_report \
         set_bucket_class set_bucket_quota remove_bucket_quota create_snapshot fork_bucket \
         add_event_target remove_event_target replay_events add_function remove_function \
         add_replication remove_replication resync_replication fetch_replicas apply_setup";

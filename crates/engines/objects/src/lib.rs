@@ -35,8 +35,8 @@ pub use error::*;
 pub use expiry::PutLifecycleError;
 pub use lifecycle::ExpiryDate;
 pub use lost::{
-    ByteLoss, LostPage, LostVersion, RefillError, RefillOutcome, ReplicaReport, UnreadableCopy,
-    UnreadablePage,
+    ByteLoss, CensusSource, LostPage, LostVersion, RefillError, RefillOutcome, ReplicaReport,
+    SearchPosition, UnreadableCopy, UnreadablePage,
 };
 pub use metadata::changes::{RequestOrigin, on_behalf_of};
 pub use metadata::counts::StoredAmount;
@@ -78,8 +78,8 @@ pub use settings::stored::{StoredSetting, StoredSettingError};
 pub use settings::versioning::VersioningError;
 pub use site::{
     BodySource, BucketCopy, BucketDescription, BucketSurvey, CopyAddress, Evidence, ExportedSlot,
-    FollowedBuckets, RowPage, RowPosition, SiteBucket, SiteError, SitePiece, SlotChange,
-    SlotOutcome, Stage, StageName, VersionRow,
+    FollowedBuckets, LostPieces, RowPage, RowPosition, SiteBucket, SiteError, SitePiece,
+    SlotChange, SlotOutcome, Stage, StageName, VersionRow,
 };
 pub use snapshots::{BucketLineage, WorkStep};
 pub use upkeep::audit::{Audit, Strays, Tally};

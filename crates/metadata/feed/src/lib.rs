@@ -39,7 +39,9 @@ pub use records::{
     ConsumerFailure, ConsumerState, FeedGap, FeedRecord, FeedRescan, FeedSubscription,
     RefusedEntries,
 };
-pub use restores::{LostSpan, mark_restore, read_epoch, read_lost_spans};
+pub use restores::{
+    LostSpan, SequencerEpochs, mark_restore, read_epoch, read_lost_spans, takeover_batch,
+};
 pub use sink::{ConsumerKind, DeliveryOutcome, FeedSink, ScanStep};
 pub use store::{ConsumerStatus, FeedStore};
 pub use tuning::FeedTuning;

@@ -40,8 +40,8 @@ impl Events {
         bucket: &str,
         tenant: types::AccountId,
     ) -> Result<EventSource, kv::KvError> {
-        let epoch = feed::read_epoch(&*self.feeds.kv).await?;
-        Ok(EventSource { region: self.region.clone(), bucket: bucket.to_owned(), tenant, epoch })
+        let epochs = feed::SequencerEpochs::read(&*self.feeds.kv).await?;
+        Ok(EventSource { region: self.region.clone(), bucket: bucket.to_owned(), tenant, epochs })
     }
 
     async fn is_subscribed(&self, feed: &FeedRecord, consumer: &str) -> Result<bool, kv::KvError> {

@@ -20,7 +20,7 @@ pub(crate) struct EventSource {
     pub(crate) region: Arc<str>,
     pub(crate) bucket: String,
     pub(crate) tenant: AccountId,
-    pub(crate) epoch: u64,
+    pub(crate) epochs: feed::SequencerEpochs,
 }
 
 /// The receiver of a message.
@@ -101,7 +101,8 @@ impl EventSource {
             MessageForm::Minio => encoded(percent::COMPONENT),
             MessageForm::Watch => change.key.clone(),
         };
-        let mut object = json!({ "key": key, "sequencer": entry.cursor.sequencer(self.epoch) });
+        let sequencer = entry.cursor.sequencer(self.epochs.of(entry.cursor.revision()));
+        let mut object = json!({ "key": key, "sequencer": sequencer });
         if let Some((len, etag)) = change.content {
             (object["size"], object["eTag"]) = (len.into(), etag.to_text().into());
         }

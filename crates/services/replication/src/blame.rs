@@ -11,8 +11,9 @@ use s3_client::S3Error;
 use tokio::sync::Mutex;
 use types::ErrorKind;
 
-use crate::link::{OpenLink, SendError};
-use crate::setup::keeps_versions;
+use crate::fault::{LinkOutage, SendError};
+use crate::link::OpenLink;
+use crate::store::TargetVersioning;
 
 /// Codes with a status of 4xx that concern the target's state or the moment, and not the content of the version.
 #[rustfmt::skip]
@@ -40,12 +41,12 @@ pub(crate) struct LinkProber {
 #[derive(Default)]
 struct ProbeResult {
     number: u64,
-    fault: Option<String>,
+    fault: Option<LinkOutage>,
 }
 
 impl LinkProber {
     /// The result of a probe that has begun after this call.
-    pub(crate) async fn probe(&self, link: &OpenLink) -> Result<(), String> {
+    pub(crate) async fn probe(&self, link: &OpenLink) -> Result<(), LinkOutage> {
         let earlier = self.begun.load(Ordering::SeqCst);
         let mut last = self.last.lock().await;
         if last.number <= earlier {
@@ -61,7 +62,7 @@ impl LinkProber {
         link: &OpenLink,
         error: &SendError,
         effect: SendEffect,
-    ) -> Result<DeliveryOutcome, String> {
+    ) -> Result<DeliveryOutcome, LinkOutage> {
         self.require_working(link, error).await?;
         Ok(match class_of(error, effect) {
             ParkingClass::Stalled => DeliveryOutcome::Stalled(error.to_string()),
@@ -74,36 +75,39 @@ impl LinkProber {
         &self,
         link: &OpenLink,
         error: &SendError,
-    ) -> Result<(), String> {
+    ) -> Result<(), LinkOutage> {
         match error {
-            SendError::Source(Failure::Kv(_)) => Err(error.to_string()),
-            SendError::Target(_) => self.probe(link).await,
+            SendError::Source(Failure::Kv(_)) => Err(LinkOutage::Source(error.to_string())),
+            SendError::Target(_) | SendError::Unversioned => self.probe(link).await,
             _ => Ok(()),
         }
     }
 }
 
 /// Reads the bucket's versioning, as `replicate add` has done with the same key.
-async fn fault_of(link: &OpenLink) -> Option<String> {
-    match Box::pin(keeps_versions(&link.client)).await {
-        Ok(false) if link.keeps_ids() => {
-            Some("the target's bucket takes no replicas until you enable its versioning".to_owned())
+async fn fault_of(link: &OpenLink) -> Option<LinkOutage> {
+    let error = match link.store.versioning().await {
+        Ok(TargetVersioning::Off) if link.keeps_ids() || link.is_backup() => {
+            return Some(LinkOutage::Unversioned);
         }
-        Ok(_) => None,
-        Err(error) => Some(match error.code() {
-            "NoSuchBucket" => {
-                format!("{error}; `undercroft replicate add --replace` creates and fills it again")
-            }
-            "AccessDenied" => format!("{error}; the key may not even use s3:GetBucketVersioning"),
-            _ => error.to_string(),
-        }),
-    }
+        Ok(_) => return None,
+        Err(error) => error,
+    };
+    Some(LinkOutage::Target(match error.code() {
+        "NoSuchBucket" => {
+            format!("{error}; `undercroft replicate add --replace` creates and fills it again")
+        }
+        "AccessDenied" => format!("{error}; the key may not even use s3:GetBucketVersioning"),
+        _ => error.to_string(),
+    }))
 }
 
 fn class_of(error: &SendError, effect: SendEffect) -> ParkingClass {
     let is_refusal = match error {
         SendError::Impossible(_) | SendError::Target(S3Error::Unsendable) => true,
+        // An unversioned copy is no backup, which must degrade health.
         SendError::Target(S3Error::Transport(_) | S3Error::Malformed)
+        | SendError::Unversioned
         | SendError::TargetUnreadable => false,
         SendError::Source(failure) => {
             ![ErrorKind::Unavailable, ErrorKind::Unknown].contains(&failure.kind())
@@ -143,6 +147,7 @@ mod tests {
                 code: code.to_owned(),
                 message: String::new(),
                 region: None,
+                retry_after: None,
             });
             assert_eq!(class_of(&error, effect), class, "{error}");
         }

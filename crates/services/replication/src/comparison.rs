@@ -5,17 +5,16 @@
 //! owner, so the comparison reports it and changes nothing.
 
 use feed::{ParkedEntry, ScanStep};
-use futures::{StreamExt as _, TryStreamExt as _, stream};
-use object_records::version::VersionName;
 use serde::Deserialize as _;
 use serde_json::Value;
 
 use crate::delivery::RuledVersion;
-use crate::link::TargetState;
-use crate::rescan::ListingMark;
+use crate::fault::LinkOutage;
+use crate::link::{Evidence, TargetState};
 use crate::sink::LinkSink;
 use crate::target::TargetKind;
 use crate::task::TaskKind;
+use crate::walk::{ListingMark, VersionVisitor};
 
 /// Few, so that new versions keep the line.
 const LOOKS_AT_ONCE: usize = 4;
@@ -40,34 +39,44 @@ enum Remedy {
 
 fn remedy_for(state: TargetState, kind: TargetKind) -> Remedy {
     match state {
-        TargetState::Holds | TargetState::Unproven | TargetState::Expired => Remedy::None,
+        TargetState::Holds(_) | TargetState::Unproven | TargetState::Expired => Remedy::None,
         // The target refuses a deleted version. That marks it here, so lifecycle spares the last copy.
         TargetState::Lacks | TargetState::Deleted => Remedy::Offer,
         TargetState::Lost => Remedy::Offer,
         // Only Undercroft is sure to keep its own later tags and longer lock.
         TargetState::Stale(_) if kind == TargetKind::Undercroft => Remedy::Offer,
-        TargetState::Stale(what) | TargetState::Other(what) => Remedy::Report(what.to_owned()),
-        TargetState::HoldsWithout(what) => Remedy::Report(format!("kept without {what}")),
+        TargetState::Stale(what) => Remedy::Report(what.to_owned()),
+        TargetState::Other(what) => Remedy::Report(what.to_string()),
+        TargetState::Unexamined(cause) => Remedy::Report(format!("cannot be compared: {cause}")),
+        TargetState::HoldsWithout(_, what) => Remedy::Report(format!("kept without {what}")),
         TargetState::Missing => {
             Remedy::Report("missing at the target, which may have deleted it".to_owned())
         }
     }
 }
 
+struct ComparisonVisitor<'a>(&'a LinkSink);
+
+#[async_trait::async_trait]
+impl VersionVisitor for ComparisonVisitor<'_> {
+    type Finding = ComparedVersion;
+
+    fn concurrency(&self) -> usize {
+        LOOKS_AT_ONCE
+    }
+
+    async fn visit(&self, version: &RuledVersion<'_>) -> Result<ComparedVersion, LinkOutage> {
+        self.0.compare_version(version).await
+    }
+}
+
 impl LinkSink {
-    pub(crate) async fn compare_page(&self, position: &Value) -> Result<ScanStep, String> {
-        // A HEAD does not tell a missing bucket from a missing version.
-        self.prober.probe(&self.link).await?;
+    pub(crate) async fn compare_page(&self, position: &Value) -> Result<ScanStep, LinkOutage> {
         let after = ListingMark::deserialize(position).unwrap_or_default();
-        let listed = self.link.list(after, self.feeds.tuning.page_entries).await;
-        let (page, next) = listed.map_err(|error| error.to_string())?;
-        let listed = page.versions.iter().rev();
-        let looks =
-            Vec::from_iter(listed.map(|it| Box::pin(self.compare_version(it.key(), it.name))));
-        let mut looks = stream::iter(looks).buffered(LOOKS_AT_ONCE);
-        let next = next.and_then(|next| serde_json::to_value(next).ok());
+        let page = self.walk(after, &ComparisonVisitor(self)).await?;
+        let next = page.next.and_then(|next| serde_json::to_value(next).ok());
         let mut step = ScanStep { next, ..ScanStep::default() };
-        while let Some(compared) = looks.try_next().await? {
+        for compared in page.findings {
             match compared {
                 ComparedVersion::Skipped => continue,
                 ComparedVersion::Settled => {}
@@ -85,42 +94,33 @@ impl LinkSink {
 
     async fn compare_version(
         &self,
-        key: &str,
-        name: VersionName,
-    ) -> Result<ComparedVersion, String> {
-        let found = self.find(key, Some(name)).await?;
-        let Some(version) = found.filter(|version| self.is_comparable(version)) else {
-            return Ok(ComparedVersion::Skipped);
-        };
-        if self.is_pending(&version).await? {
+        version: &RuledVersion<'_>,
+    ) -> Result<ComparedVersion, LinkOutage> {
+        if !self.is_comparable(version) || self.is_pending(version).await? {
             return Ok(ComparedVersion::Skipped);
         }
-        let remedy = match self.look(&version).await {
+        let remedy = match self.examine(version, Evidence::Headers).await? {
             // 0.3 has marked versions without parking them. The offer clears the mark.
-            Ok(TargetState::Holds) if version.is_marked() => Remedy::Offer,
+            TargetState::Holds(_) if version.is_marked() => Remedy::Offer,
             // Its parked entry ended with that rule, and only an operator may send what is older than the present one.
-            Ok(_) if !version.is_covered() => {
+            _ if !version.is_covered() => {
                 Remedy::Report("it failed under an earlier rule".to_owned())
             }
             // A target of 0.3 refuses a version that it has removed only after the whole body.
-            Ok(TargetState::Lacks) if version.is_marked() => {
+            TargetState::Lacks if version.is_marked() => {
                 Remedy::Report("it has failed, and the target still lacks it".to_owned())
             }
-            Ok(TargetState::Expired)
+            TargetState::Expired
                 if version.found.is_head && version.found.version.object().is_some() =>
             {
                 Remedy::Report("current here, but the target's lifecycle has expired it".to_owned())
             }
-            Ok(state) => remedy_for(state, self.link.target.kind),
-            Err(error) => {
-                self.prober.require_working(&self.link, &error).await?;
-                Remedy::Report(format!("cannot be compared: {error}"))
-            }
+            state => remedy_for(state, self.link.target.kind),
         };
         match remedy {
             Remedy::None => Ok(ComparedVersion::Settled),
-            Remedy::Offer => self.offer(&version).await,
-            Remedy::Report(doubt) => self.report(&version, &doubt).await,
+            Remedy::Offer => self.offer(version).await,
+            Remedy::Report(doubt) => self.report(version, &doubt).await,
         }
     }
 
@@ -138,13 +138,14 @@ impl LinkSink {
         version.is_covered() || version.is_marked()
     }
 
-    async fn offer(&self, version: &RuledVersion<'_>) -> Result<ComparedVersion, String> {
-        if let Some(parked) = self.attempt_in_scan(version.task(TaskKind::Scanned)).await? {
+    async fn offer(&self, version: &RuledVersion<'_>) -> Result<ComparedVersion, LinkOutage> {
+        if let Some(parked) = self.send_in_scan(version, TaskKind::Scanned).await? {
             return Ok(ComparedVersion::Failed(Box::new(parked)));
         }
-        match self.look(version).await {
-            Ok(TargetState::Holds) => Ok(ComparedVersion::Sent),
-            Ok(TargetState::Stale(what)) => self.report(version, what).await,
+        match self.examine(version, Evidence::Headers).await? {
+            TargetState::Holds(_) => Ok(ComparedVersion::Sent),
+            TargetState::Stale(what) => self.report(version, what).await,
+            TargetState::Unexamined(cause) => self.report(version, &cause).await,
             _ => Ok(ComparedVersion::Settled),
         }
     }
@@ -153,7 +154,7 @@ impl LinkSink {
         &self,
         version: &RuledVersion<'_>,
         doubt: &str,
-    ) -> Result<ComparedVersion, String> {
+    ) -> Result<ComparedVersion, LinkOutage> {
         let name = version.found.version.name();
         // A client's change since the first read explains the difference.
         let current = self.find(version.key, Some(name)).await?;
@@ -172,7 +173,7 @@ mod tests {
     fn what_the_targets_owner_may_have_done_is_never_overwritten() {
         for kind in [TargetKind::Undercroft, TargetKind::Minio, TargetKind::S3] {
             assert_eq!(remedy_for(TargetState::Expired, kind), Remedy::None);
-            for state in [TargetState::Missing, TargetState::Other("other bytes")] {
+            for state in [TargetState::Missing, TargetState::Unexamined(String::new())] {
                 assert!(matches!(remedy_for(state, kind), Remedy::Report(_)));
             }
             let is_offered = remedy_for(TargetState::Stale("other tags"), kind) == Remedy::Offer;

@@ -14,14 +14,11 @@ use object_records::version::VersionName;
 use objects::ExportedVersion;
 
 use crate::blame::SendEffect;
-use crate::link::{Evidence, SendError, SendOutcome, SendReason, TargetState};
+use crate::fault::{LinkOutage, SendError, SendRefusal};
+use crate::link::{Evidence, SendOutcome, TargetState};
 use crate::reason::failure_reason;
 use crate::sink::LinkSink;
 use crate::task::{LinkTask, TaskKind};
-
-pub(crate) const DELETED: &str = "the target has deleted it, so this may be the last copy: `undercroft replicate resync --revive` sends it";
-pub(crate) const SUPERSEDED: &str = "it is no longer current, and this target cannot store a version beneath another: \
-                          it stays here until you delete it";
 
 /// A version with the rule that sends it.
 pub(crate) struct RuledVersion<'a> {
@@ -71,8 +68,8 @@ impl LinkSink {
         &'a self,
         key: &'a str,
         name: Option<VersionName>,
-    ) -> Result<Option<RuledVersion<'a>>, String> {
-        let found = self.link.read(key, name).await.map_err(|error| error.to_string())?;
+    ) -> Result<Option<RuledVersion<'a>>, LinkOutage> {
+        let found = self.link.read(key, name).await?;
         Ok(found.and_then(|found| {
             let rule = self.link.rule_for(key, &found.version)?;
             Some(RuledVersion { key, found, rule })
@@ -80,16 +77,16 @@ impl LinkSink {
     }
 
     /// Whether the feed or a scan has yet to pass the version's last change.
-    pub(crate) async fn is_pending(&self, version: &RuledVersion<'_>) -> Result<bool, String> {
+    pub(crate) async fn is_pending(&self, version: &RuledVersion<'_>) -> Result<bool, LinkOutage> {
         let feed = Feed(self.link.target.bucket_id.get());
         let names = [self.link.target.name.as_str()];
         let revision = version.found.revision;
         let is_pending = feed.is_pending(&*self.feeds.kv, REPLICATION_CONSUMERS, &names, revision);
-        is_pending.await.map_err(|error| error.to_string())
+        Ok(is_pending.await?)
     }
 
     /// Makes one attempt at a task that is not parked.
-    pub(crate) async fn attempt(&self, task: &LinkTask) -> Result<DeliveryOutcome, String> {
+    pub(crate) async fn attempt(&self, task: &LinkTask) -> Result<DeliveryOutcome, LinkOutage> {
         let _turn = self.link.turns.take(&task.key).await;
         if task.kind == TaskKind::Removed {
             return self.remove(task).await;
@@ -97,11 +94,13 @@ impl LinkSink {
         let Some(version) = self.find(&task.key, Some(task.name)).await? else {
             return Ok(DeliveryOutcome::Done);
         };
-        let is_from_feed = matches!(task.kind, TaskKind::Created | TaskKind::Changed);
+        let is_from_feed = task.kind == TaskKind::Created || task.kind.is_change();
         if is_from_feed && (!version.shares_changes() || version.is_withheld_marker()) {
             return Ok(DeliveryOutcome::Done);
         }
-        self.send(&version, task.kind).await
+        // A success clears the mark, which may stand for a change of the tags.
+        let owes_tags = task.kind == TaskKind::Locked && version.is_marked();
+        self.send(&version, if owes_tags { TaskKind::Changed } else { task.kind }).await
     }
 
     /// Makes one attempt at a parked task, under today's rules.
@@ -109,7 +108,7 @@ impl LinkSink {
         &self,
         task: &LinkTask,
         parked: &ParkedEntry,
-    ) -> Result<DeliveryOutcome, String> {
+    ) -> Result<DeliveryOutcome, LinkOutage> {
         let _turn = self.link.turns.take(&task.key).await;
         if task.kind == TaskKind::Removed {
             return Ok(self.give_way(parked, self.remove(task).await?));
@@ -122,8 +121,14 @@ impl LinkSink {
         let may_revive = self.link.keeps_ids() && is_revived;
         let outcome = if !self.link.keeps_ids() && !version.found.is_head {
             self.retry_superseded(&version, task.kind, parked).await?
-        } else if parked.cause.as_deref() == Some(DELETED) && self.stays_deleted(&version).await? {
-            DeliveryOutcome::Refused(DELETED.to_owned())
+        } else if SendRefusal::Deleted.is(parked.cause.as_deref())
+            && self.stays_deleted(&version).await?
+        {
+            refused(SendRefusal::Deleted)
+        } else if task.kind == TaskKind::Scanned
+            && SendRefusal::LaterTags.is(parked.cause.as_deref())
+        {
+            self.send(&version, TaskKind::Resynced).await?
         } else if task.kind == TaskKind::Created && !may_revive {
             // An earlier attempt may have arrived, so this one asks first.
             self.send(&version, TaskKind::Scanned).await?
@@ -150,7 +155,7 @@ impl LinkSink {
         &self,
         task: &LinkTask,
         failure: Option<&str>,
-    ) -> Result<(), String> {
+    ) -> Result<(), LinkOutage> {
         match self.find(&task.key, Some(task.name)).await? {
             Some(version) if version.is_marked() != failure.is_some() => {
                 self.note(&version, failure).await
@@ -159,14 +164,15 @@ impl LinkSink {
         }
     }
 
-    pub(crate) async fn look(&self, version: &RuledVersion<'_>) -> Result<TargetState, SendError> {
-        Box::pin(self.link.inspect(version.key, &version.found, Evidence::Headers)).await
+    async fn look(&self, version: &RuledVersion<'_>) -> Result<TargetState, SendError> {
+        Box::pin(self.link.inspect(version.key, &version.found.version, Evidence::Headers)).await
     }
 
     /// A target forgets its deletions after some months, and a plain retry would then bring the version back. A target
     /// of 0.3 states no reason, and would get the whole body each time.
-    async fn stays_deleted(&self, version: &RuledVersion<'_>) -> Result<bool, String> {
-        let state = self.look(version).await.map_err(|error| error.to_string())?;
+    async fn stays_deleted(&self, version: &RuledVersion<'_>) -> Result<bool, LinkOutage> {
+        let state =
+            self.look(version).await.map_err(|error| LinkOutage::Target(error.to_string()))?;
         Ok(matches!(state, TargetState::Deleted | TargetState::Missing | TargetState::Lacks))
     }
 
@@ -177,7 +183,7 @@ impl LinkSink {
         version: &RuledVersion<'_>,
         kind: TaskKind,
         parked: &ParkedEntry,
-    ) -> Result<DeliveryOutcome, String> {
+    ) -> Result<DeliveryOutcome, LinkOutage> {
         if !version.is_marked() {
             return Ok(DeliveryOutcome::Done);
         }
@@ -186,8 +192,8 @@ impl LinkSink {
             return Ok(DeliveryOutcome::Done);
         }
         // A first copy may leave millions of these, so only a resync asks the target again.
-        if parked.cause.as_deref() == Some(SUPERSEDED) {
-            return Ok(DeliveryOutcome::Refused(SUPERSEDED.to_owned()));
+        if SendRefusal::Superseded.is(parked.cause.as_deref()) {
+            return Ok(refused(SendRefusal::Superseded));
         }
         if parked.class == ParkingClass::Stalled
             && kind == TaskKind::Created
@@ -197,13 +203,13 @@ impl LinkSink {
                 return Ok(self.give_way(parked, self.send(version, TaskKind::Created).await?));
             }
             if self.is_pending(&head).await? {
-                return Err("it waits for a later version of its key".to_owned());
+                return Err(LinkOutage::AwaitsLaterVersion);
             }
         }
         let outcome = self.send(version, TaskKind::Scanned).await?;
         let current = self.find(version.key, Some(version.found.version.name())).await?;
         if outcome == DeliveryOutcome::Done && current.is_some_and(|it| it.is_marked()) {
-            return Ok(DeliveryOutcome::Refused(SUPERSEDED.to_owned()));
+            return Ok(refused(SendRefusal::Superseded));
         }
         Ok(self.give_way(parked, outcome))
     }
@@ -218,7 +224,7 @@ impl LinkSink {
         }
     }
 
-    async fn remove(&self, task: &LinkTask) -> Result<DeliveryOutcome, String> {
+    async fn remove(&self, task: &LinkTask) -> Result<DeliveryOutcome, LinkOutage> {
         if !self.sends_removal(task) {
             return Ok(DeliveryOutcome::Done);
         }
@@ -233,20 +239,20 @@ impl LinkSink {
         &self,
         version: &RuledVersion<'_>,
         kind: TaskKind,
-    ) -> Result<DeliveryOutcome, String> {
+    ) -> Result<DeliveryOutcome, LinkOutage> {
         match Box::pin(self.transmit(version, kind)).await {
-            Ok(SendOutcome::Held | SendOutcome::Expired) => {}
-            Ok(SendOutcome::HeldWithout(what)) => self.log_omission(version.key, what),
+            Ok(SendOutcome::Held(_) | SendOutcome::Expired) => {}
+            Ok(SendOutcome::HeldWithout(_, what)) => self.log_omission(version.key, &what),
             Ok(SendOutcome::Skipped) => return Ok(DeliveryOutcome::Done),
             // The site that wrote a replica answers for its copies.
             Ok(SendOutcome::Deleted | SendOutcome::Superseded) if version.is_replica() => {
                 return Ok(DeliveryOutcome::Done);
             }
             Ok(SendOutcome::Deleted) => {
-                return counted(Ok(DeliveryOutcome::Refused(DELETED.to_owned())));
+                return counted(Ok(refused(SendRefusal::Deleted)));
             }
             Ok(SendOutcome::Superseded) => {
-                return counted(Ok(DeliveryOutcome::Refused(SUPERSEDED.to_owned())));
+                return counted(Ok(refused(SendRefusal::Superseded)));
             }
             Err(error) => {
                 let is_object = version.found.version.object().is_some();
@@ -267,25 +273,20 @@ impl LinkSink {
     ) -> Result<SendOutcome, SendError> {
         let RuledVersion { key, found, rule } = version;
         // New tags must not carry old bytes to the target. A copy that is already there still gets them.
-        if kind == TaskKind::Changed && !version.is_covered() {
+        if kind.is_change() && !version.is_covered() {
             let state = self.look(version).await?;
             if !matches!(state, TargetState::Stale(_)) {
                 return Ok(SendOutcome::Skipped);
             }
         }
-        let reason = match kind {
-            TaskKind::Created => SendReason::Created,
-            TaskKind::Changed => SendReason::Changed,
-            _ => SendReason::Scanned { revives: kind == TaskKind::Revived },
-        };
-        Box::pin(self.link.send(key, found, rule, reason)).await
+        Box::pin(self.link.send(key, found, rule, kind)).await
     }
 
     async fn judge(
         &self,
         error: &SendError,
         effect: SendEffect,
-    ) -> Result<DeliveryOutcome, String> {
+    ) -> Result<DeliveryOutcome, LinkOutage> {
         // Quick attempts would park the whole backlog of a target that throttles.
         if matches!(error, SendError::Target(error) if matches!(error.status(), Some(429 | 503))) {
             self.link.clock.sleep(self.feeds.tuning.retry_pause_max / 10).await;
@@ -293,12 +294,16 @@ impl LinkSink {
         counted(self.prober.blame(&self.link, error, effect).await)
     }
 
-    async fn note(&self, version: &RuledVersion<'_>, failure: Option<&str>) -> Result<(), String> {
+    async fn note(
+        &self,
+        version: &RuledVersion<'_>,
+        failure: Option<&str>,
+    ) -> Result<(), LinkOutage> {
         let Some(source) = &self.link.source else { return Ok(()) };
         let name = version.found.version.name();
         let reason = failure.map(failure_reason);
         let noted = self.link.engine.note_export(source, version.key, name, version.rule, reason);
-        noted.await.map_err(|error| error.to_string())
+        Ok(noted.await?)
     }
 
     fn log_omission(&self, key: &str, what: &str) {
@@ -310,7 +315,11 @@ impl LinkSink {
     }
 }
 
-fn counted(outcome: Result<DeliveryOutcome, String>) -> Result<DeliveryOutcome, String> {
+fn refused(refusal: SendRefusal) -> DeliveryOutcome {
+    DeliveryOutcome::Refused(refusal.to_string())
+}
+
+fn counted(outcome: Result<DeliveryOutcome, LinkOutage>) -> Result<DeliveryOutcome, LinkOutage> {
     let result = match &outcome {
         Ok(DeliveryOutcome::Done) => "sent",
         Ok(DeliveryOutcome::Refused(_)) => "refused",

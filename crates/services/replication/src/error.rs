@@ -37,6 +37,9 @@ pub enum ReplicationError {
     /// A request to the target has failed.
     #[error("cannot {0}: {1}")]
     Target(&'static str, S3Error),
+    /// This site cannot read its own side now.
+    #[error("{0}")]
+    Unavailable(String),
     /// The rules would be invalid.
     #[error(transparent)]
     Rules(#[from] RuleFault),
@@ -53,7 +56,7 @@ impl ReplicationError {
             Self::NoBucket(_) | Self::NoTarget(..) => ErrorKind::NotFound,
             Self::Exists(_) => ErrorKind::Conflict,
             Self::OverLimit { .. } => ErrorKind::Denied,
-            Self::NoKeyring => ErrorKind::Unavailable,
+            Self::NoKeyring | Self::Unavailable(_) => ErrorKind::Unavailable,
             Self::Engine(failure) => failure.kind(),
         }
     }

@@ -4,14 +4,18 @@
 //! reads that version as it is now, so a late or repeated entry does no harm. After a gap, and for versions that are
 //! older than their rule, a scan of the bucket takes the place of the entries.
 //!
-//! The way back is in `recovery`: it fetches from a target what this site has lost.
+//! `store` is the target, and `link` decides what to ask of it. `walk` passes over a bucket for the scan, the comparison,
+//! `verify` and `recovery`, which fetches from a target what this site has lost. A version counts as replicated only with a
+//! [`copy_verdict::ReadableCopy`].
 //!
 //! Not here: the rules (`bucket-rules`), and the receiving side (`objects`, `api-s3`).
 
+mod attempts;
 mod blame;
 mod comparison;
 mod delivery;
 mod error;
+mod fault;
 mod handle;
 mod limits;
 mod link;
@@ -21,18 +25,21 @@ mod refusals;
 mod rescan;
 mod setup;
 mod sink;
+mod store;
 mod target;
 mod task;
+#[cfg(test)]
+mod tests;
 mod turns;
-mod upload;
 mod verify;
-mod wire;
+mod walk;
 
 pub use error::ReplicationError;
 pub use handle::{LinkStatus, NewLink, Replication, RuleOptions};
 pub use limits::TargetLimits;
 pub use recovery::{
-    CheckPass, FailureReasons, LinkRecovery, RecoveryWorker, RefillPass, TargetReader,
+    CheckPass, FailureReasons, LinkRecovery, LinkRehearsal, RecoveryWorker, RefillPass,
+    RehearsalDepth, RehearsedRefill,
 };
 pub use refusals::RefusalRecorder;
 pub use s3_client::Credentials;

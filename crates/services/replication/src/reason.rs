@@ -2,17 +2,19 @@
 //!
 //! The cause of a failure is for operators, and may name the target's address. A tenant's event gets only a code.
 
-use crate::delivery::{DELETED, SUPERSEDED};
-use crate::link::CUSTOMER_KEY;
+use crate::fault::SendRefusal;
 
 const UNKNOWN: &str = "Unknown";
 
 /// AWS's code for the cause of a parked change, or else the target's own.
 pub(crate) fn failure_reason(cause: &str) -> &str {
-    match cause {
-        DELETED => "DstObjectHardDeleted",
-        SUPERSEDED | CUSTOMER_KEY => "SrcObjectNotEligible",
-        _ => reason_of_refusal(cause).unwrap_or(UNKNOWN),
+    let is = |refusal: SendRefusal| refusal.is(Some(cause));
+    if is(SendRefusal::Deleted) {
+        "DstObjectHardDeleted"
+    } else if is(SendRefusal::Superseded) || is(SendRefusal::CustomerKey) {
+        "SrcObjectNotEligible"
+    } else {
+        reason_of_refusal(cause).unwrap_or(UNKNOWN)
     }
 }
 
@@ -35,7 +37,7 @@ mod tests {
     use s3_client::S3Error;
 
     use super::*;
-    use crate::link::SendError;
+    use crate::fault::SendError;
 
     #[test]
     fn a_reason_is_a_code_and_never_the_text_of_the_cause() {
@@ -52,6 +54,7 @@ mod tests {
                 code: code.to_owned(),
                 message: message.to_owned(),
                 region: None,
+                retry_after: None,
             });
             assert_eq!(failure_reason(&error.to_string()), reason, "{error}");
         }

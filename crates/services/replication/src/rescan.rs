@@ -4,22 +4,20 @@ use feed::{DeliveryOutcome, FeedRescan, FeedSink as _, ParkedEntry, ScanStep};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use object_records::name::REMOVED_KEPT_DAYS;
 use object_records::replica::ChangeCause;
-use object_records::version::VersionName;
-use objects::{Failure, ListRequest, RemovedVersion, VersionPage, VersionsRequest};
+use objects::RemovedVersion;
 use serde::{Deserialize, Serialize};
 use types::{Revision, UnixMillis};
 
-use crate::link::OpenLink;
+use crate::delivery::RuledVersion;
+use crate::fault::LinkOutage;
 use crate::sink::LinkSink;
 use crate::task::{LinkTask, TaskKind};
+use crate::walk::{ListingMark, VersionVisitor};
 
 /// A scan parks a version that has stalled so often.
 const ATTEMPTS_MAX: u32 = 3;
 /// A version's date may precede its entry by the length of its upload.
 const UPLOAD_MAX_MS: u64 = 24 * 3_600_000;
-
-/// The key and the version behind which a listing continues.
-pub(crate) type ListingMark = Option<(String, String)>;
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -36,36 +34,45 @@ fn is_within_gap(rescan: &FeedRescan, date: UnixMillis) -> bool {
     date.0.saturating_add(allowance_ms) >= rescan.since_ms.0
 }
 
-impl OpenLink {
-    /// A page of the source's versions, and the mark of the next.
-    pub(crate) async fn list(
-        &self,
-        after: ListingMark,
-        max: usize,
-    ) -> Result<(VersionPage, ListingMark), Failure> {
-        let Some(source) = &self.source else { return Ok(Default::default()) };
-        let (after, version) = after.unzip();
-        let list = ListRequest { prefix: self.prefix(), after, max, ..ListRequest::default() };
-        let request =
-            VersionsRequest { list, after_version: version.and_then(|it| VersionName::parse(&it)) };
-        let mut page = Box::pin(self.engine.export_listing(source, &request)).await?;
-        let next = page
-            .next
-            .take()
-            .map(|(key, name)| (key, name.map(|it| it.to_string()).unwrap_or_default()));
-        Ok((page, next))
+/// One scan's work on a version.
+struct ScanVisitor<'a> {
+    sink: &'a LinkSink,
+    rescan: &'a FeedRescan,
+}
+
+#[async_trait::async_trait]
+impl VersionVisitor for ScanVisitor<'_> {
+    type Finding = Option<ParkedEntry>;
+
+    fn concurrency(&self) -> usize {
+        self.sink.concurrency()
+    }
+
+    async fn visit(&self, version: &RuledVersion<'_>) -> Result<Self::Finding, LinkOutage> {
+        let rescan = self.rescan;
+        // An edit of the rule uncovers the versions whose entries the feed has dropped.
+        let was_dropped = version.found.version.replication().written_under > 0
+            && is_within_gap(rescan, version.found.version.last_modified());
+        let is_due = version.found.revision > rescan.after
+            && (version.is_covered() || was_dropped)
+            && version.shares_changes()
+            && !version.is_withheld_marker();
+        let kind = match rescan {
+            FeedRescan { revives: true, .. } => TaskKind::Revived,
+            FeedRescan { is_full: true, .. } => TaskKind::Resynced,
+            _ if is_due => TaskKind::Scanned,
+            _ => return Ok(None),
+        };
+        self.sink.send_in_scan(version, kind).await
     }
 }
 
 impl LinkSink {
-    pub(crate) async fn scan_page(&self, rescan: &FeedRescan) -> Result<ScanStep, String> {
+    pub(crate) async fn scan_page(&self, rescan: &FeedRescan) -> Result<ScanStep, LinkOutage> {
         let age_days =
             self.link.clock.now().seconds().saturating_sub(rescan.since_ms.seconds()) / (24 * 3600);
         if !rescan.is_full && age_days >= REMOVED_KEPT_DAYS {
-            return Err(format!(
-                "the link is over {REMOVED_KEPT_DAYS} days behind, so a resync may bring back deleted versions; start it \
-                 with `undercroft replicate resync`"
-            ));
+            return Err(LinkOutage::TooFarBehind(REMOVED_KEPT_DAYS));
         }
         let position =
             serde_json::from_value(rescan.position.clone()).unwrap_or(ScanPosition::Versions(None));
@@ -75,21 +82,22 @@ impl LinkSink {
         }
     }
 
-    /// Returns the entry to park if the task fails alone.
-    pub(crate) async fn attempt_in_scan(
+    /// Returns the entry to park if the version fails alone. The caller has the key's turn.
+    pub(crate) async fn send_in_scan(
         &self,
-        task: LinkTask,
-    ) -> Result<Option<ParkedEntry>, String> {
-        self.insist(&task, || self.attempt(&task)).await
+        version: &RuledVersion<'_>,
+        kind: TaskKind,
+    ) -> Result<Option<ParkedEntry>, LinkOutage> {
+        self.insist(&version.task(kind), || self.send(version, kind)).await
     }
 
     async fn insist<F>(
         &self,
         task: &LinkTask,
         attempt: impl Fn() -> F,
-    ) -> Result<Option<ParkedEntry>, String>
+    ) -> Result<Option<ParkedEntry>, LinkOutage>
     where
-        F: Future<Output = Result<DeliveryOutcome, String>>,
+        F: Future<Output = Result<DeliveryOutcome, LinkOutage>>,
     {
         let mut attempts = 1;
         loop {
@@ -104,47 +112,23 @@ impl LinkSink {
         &self,
         rescan: &FeedRescan,
         after: ListingMark,
-    ) -> Result<ScanStep, String> {
-        let listed = self.link.list(after, self.feeds.tuning.page_entries).await;
-        let (page, next) = listed.map_err(|error| error.to_string())?;
-        // The oldest first, so that a key's current version at the target only moves forward.
-        let listed = page.versions.iter().rev();
-        let sends = Vec::from_iter(listed.map(|it| self.scan_version(rescan, it.key(), it.name)));
-        let next = match next {
-            Some(_) => ScanPosition::Versions(next),
+    ) -> Result<ScanStep, LinkOutage> {
+        let page = self.walk(after, &ScanVisitor { sink: self, rescan }).await?;
+        let next = match page.next {
+            Some(_) => ScanPosition::Versions(page.next),
             None => ScanPosition::Removals(String::new()),
         };
-        self.finish_page(sends, Some(next)).await
+        Ok(step_of(page.listed, page.findings, Some(next)))
     }
 
-    async fn scan_version(
+    async fn scan_removals(
         &self,
         rescan: &FeedRescan,
-        key: &str,
-        name: VersionName,
-    ) -> Result<Option<ParkedEntry>, String> {
-        let _turn = self.link.turns.take(key).await;
-        let Some(version) = self.find(key, Some(name)).await? else { return Ok(None) };
-        // An edit of the rule uncovers the versions whose entries the feed has dropped.
-        let was_dropped = version.found.version.replication().written_under > 0
-            && is_within_gap(rescan, version.found.version.last_modified());
-        let is_due = version.found.revision > rescan.after
-            && (version.is_covered() || was_dropped)
-            && version.shares_changes()
-            && !version.is_withheld_marker();
-        if !rescan.is_full && !is_due {
-            return Ok(None);
-        }
-        let kind = if rescan.revives { TaskKind::Revived } else { TaskKind::Scanned };
-        let task = version.task(kind);
-        self.insist(&task, || self.send(&version, kind)).await
-    }
-
-    async fn scan_removals(&self, rescan: &FeedRescan, after: &str) -> Result<ScanStep, String> {
+        after: &str,
+    ) -> Result<ScanStep, LinkOutage> {
         let Some(source) = &self.link.source else { return Ok(ScanStep::default()) };
         let after = types::hex::decode(after).unwrap_or_default();
-        let page = self.link.engine.export_removals(source, &after).await;
-        let page = page.map_err(|error| error.to_string())?;
+        let page = self.link.engine.export_removals(source, &after).await?;
         let mut sends = Vec::new();
         for RemovedVersion { key, name, cause, revision } in page.versions {
             let task = LinkTask { key, name, kind: TaskKind::Removed, revision };
@@ -152,28 +136,23 @@ impl LinkSink {
             let is_due =
                 revision > rescan.after && (rescan.is_full || cause == ChangeCause::Client);
             if is_due && self.sends_removal(&task) {
-                sends.push(self.attempt_in_scan(task));
+                sends.push(async move { self.insist(&task, || self.attempt(&task)).await });
             }
         }
         let next = page.next.map(|next| ScanPosition::Removals(types::hex::encode(&next)));
-        self.finish_page(sends, next).await
+        // Only a failure of the whole link repeats the page.
+        let failed: Vec<_> =
+            stream::iter(sends).buffer_unordered(self.concurrency()).try_collect().await?;
+        Ok(step_of(failed.len() as u64, failed, next))
     }
+}
 
-    /// Only a failure of the whole link repeats the page.
-    async fn finish_page(
-        &self,
-        sends: Vec<impl Future<Output = Result<Option<ParkedEntry>, String>>>,
-        next: Option<ScanPosition>,
-    ) -> Result<ScanStep, String> {
-        let next = next.and_then(|next| serde_json::to_value(next).ok());
-        let mut step = ScanStep { next, ..ScanStep::default() };
-        let mut running = stream::iter(sends).buffer_unordered(self.concurrency());
-        while let Some(failed) = running.try_next().await? {
-            step.tally.scanned += 1;
-            step.failed.extend(failed);
-        }
-        Ok(step)
-    }
+fn step_of(scanned: u64, failed: Vec<Option<ParkedEntry>>, next: Option<ScanPosition>) -> ScanStep {
+    let next = next.and_then(|next| serde_json::to_value(next).ok());
+    let mut step = ScanStep { next, ..ScanStep::default() };
+    step.tally.scanned = scanned;
+    step.failed.extend(failed.into_iter().flatten());
+    step
 }
 
 #[cfg(test)]

@@ -7,8 +7,9 @@ use serde::Deserialize;
 use types::BucketId;
 
 use crate::error::ReplicationError;
+use crate::store::wire::as_replica;
+use crate::store::{TargetVersioning, read_versioning};
 use crate::target::TargetKind;
-use crate::wire::as_replica;
 
 /// Undercroft answers GetBucketVersioning with the bucket's id in this header. Proxies replace `Server`.
 const BUCKET_ID: &str = "x-undercroft-bucket-id";
@@ -34,14 +35,6 @@ pub(crate) struct PreparedTarget {
 struct BucketSwitch {
     #[serde(default, rename = "Status", alias = "ObjectLockEnabled")]
     status: String,
-}
-
-/// Whether the bucket's versioning is enabled now, so that a plain DELETE erases nothing.
-pub(crate) async fn keeps_versions(client: &BucketClient) -> Result<bool, S3Error> {
-    match client.bucket(Method::GET).query("versioning", "").send().await {
-        Err(error) if error.is_unsupported() => Ok(false),
-        reply => is_enabled(&reply?, "VersioningConfiguration"),
-    }
 }
 
 fn is_enabled(reply: &HttpReply, root: &str) -> Result<bool, S3Error> {
@@ -113,7 +106,7 @@ impl TargetSetup<'_> {
             "<VersioningConfiguration {NAMESPACE}><Status>Enabled</Status></VersioningConfiguration>"
         );
         match self.versioning(Method::PUT).checked_document(document).send().await {
-            Ok(_) => keeps_versions(self.client).await,
+            Ok(_) => Ok(read_versioning(self.client).await? != TargetVersioning::Off),
             Err(error) if error.is_unsupported() => Ok(false),
             Err(error) => Err(error),
         }

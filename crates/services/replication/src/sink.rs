@@ -14,6 +14,7 @@ use object_records::replica::ChangeCause;
 use types::BucketId;
 
 use crate::blame::LinkProber;
+use crate::fault::LinkOutage;
 use crate::handle::Replication;
 use crate::link::OpenLink;
 use crate::target::ReplicationTarget;
@@ -21,7 +22,6 @@ use crate::task::{LinkTask, TaskKind};
 
 /// Versions under way at once, in the feed and again in a scan.
 pub(crate) const CONCURRENCY: usize = 32;
-const UNREADABLE: &str = "a newer release has written this change";
 
 pub(crate) struct LinkSink {
     pub(crate) feeds: FeedStore,
@@ -64,9 +64,8 @@ impl LinkSink {
             .filter(|it| it.cause == ChangeCause::Client)?;
         let kind = match change.kind {
             kind if kind.is_creation() || kind == ChangeKind::Marked => TaskKind::Created,
-            ChangeKind::Tagged | ChangeKind::Untagged | ChangeKind::Retained | ChangeKind::Held => {
-                TaskKind::Changed
-            }
+            ChangeKind::Tagged | ChangeKind::Untagged => TaskKind::Changed,
+            ChangeKind::Retained | ChangeKind::Held => TaskKind::Locked,
             ChangeKind::Removed if self.link.rule_of_key(&change.key)?.deletes == Some(true) => {
                 TaskKind::Removed
             }
@@ -96,39 +95,39 @@ impl FeedSink for LinkSink {
 
     async fn deliver(&self, entry: &FeedEntry) -> Result<DeliveryOutcome, String> {
         match self.select(entry) {
-            Some(task) => self.attempt(&task).await,
+            Some(task) => Ok(self.attempt(&task).await?),
             None => Ok(DeliveryOutcome::Done),
         }
     }
 
     fn work_of(&self, _key: &str, entry: &FeedEntry) -> Result<ParkedWork, String> {
-        Ok(self.select(entry).ok_or(UNREADABLE)?.to_work())
+        Ok(self.select(entry).ok_or(LinkOutage::NewerRelease)?.to_work())
     }
 
     async fn before_parking(&self, entry: &ParkedEntry) -> Result<(), String> {
-        let task = LinkTask::from_work(&entry.work).ok_or(UNREADABLE)?;
+        let task = LinkTask::from_work(&entry.work).ok_or(LinkOutage::NewerRelease)?;
         if task.kind == TaskKind::Removed {
             return Ok(());
         }
         let _turn = self.link.turns.take(&task.key).await;
-        self.set_mark(&task, Some(entry.cause.as_deref().unwrap_or_default())).await
+        Ok(self.set_mark(&task, Some(entry.cause.as_deref().unwrap_or_default())).await?)
     }
 
     async fn retry(&self, parked: &ParkedEntry) -> Result<DeliveryOutcome, String> {
-        let task = LinkTask::from_work(&parked.work).ok_or(UNREADABLE)?;
-        self.attempt_parked(&task, parked).await
+        let task = LinkTask::from_work(&parked.work).ok_or(LinkOutage::NewerRelease)?;
+        Ok(self.attempt_parked(&task, parked).await?)
     }
 
     async fn rescan(&self, rescan: &FeedRescan) -> Result<ScanStep, String> {
-        self.scan_page(rescan).await
+        Ok(self.scan_page(rescan).await?)
     }
 
     async fn compare(&self, position: &serde_json::Value) -> Result<ScanStep, String> {
-        self.compare_page(position).await
+        Ok(self.compare_page(position).await?)
     }
 
     async fn probe(&self) -> Result<(), String> {
-        self.prober.probe(&self.link).await
+        Ok(self.prober.probe(&self.link).await?)
     }
 
     async fn is_stale(&self) -> bool {

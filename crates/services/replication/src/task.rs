@@ -23,8 +23,14 @@ pub(crate) enum TaskKind {
     Created,
     /// Its tags or its lock have changed.
     Changed,
+    /// Only its lock has. It is parked as `Changed`, because it shares its entry with changes of the tags.
+    #[serde(rename(serialize = "changed"), skip_deserializing)]
+    Locked,
     /// The target may have it or not.
     Scanned,
+    /// The same, by an operator's order, which also expects the target to have its tags.
+    #[serde(rename(serialize = "scanned"), skip_deserializing)]
+    Resynced,
     /// The same, and the target takes it even if it has deleted it.
     Revived,
     Removed,
@@ -34,6 +40,13 @@ pub(crate) enum TaskKind {
 struct TaskDetails {
     version: String,
     kind: TaskKind,
+}
+
+impl TaskKind {
+    /// Whether it concerns only the tags or the lock.
+    pub(crate) fn is_change(self) -> bool {
+        matches!(self, Self::Changed | Self::Locked)
+    }
 }
 
 impl LinkTask {
@@ -47,8 +60,10 @@ impl LinkTask {
     /// The change that the target lacks: `version`, `metadata` or `removal`.
     pub fn change(&self) -> &'static str {
         match self.kind {
-            TaskKind::Created | TaskKind::Scanned | TaskKind::Revived => "version",
-            TaskKind::Changed => "metadata",
+            TaskKind::Created | TaskKind::Scanned | TaskKind::Resynced | TaskKind::Revived => {
+                "version"
+            }
+            TaskKind::Changed | TaskKind::Locked => "metadata",
             TaskKind::Removed => "removal",
         }
     }

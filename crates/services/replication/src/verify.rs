@@ -1,19 +1,21 @@
 //! Compares both sides of a link, a page at a time: first each version of the source with the target's answer to HEAD,
-//! then the target's listing with the source. It reads bodies only where the target's ETag is no digest.
+//! then the target's listing with the source. It reads whole bodies only where the target's ETag is no digest.
 
 use bucket_rules::ReplicationRule;
+use copy_verdict::CopyState;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use object_records::version::VersionName;
 use s3_client::{RemoteVersion, S3Error};
 use serde::{Deserialize, Serialize};
 use time::format_description::well_known::Rfc3339;
 
-use crate::blame::LinkProber;
+use crate::delivery::RuledVersion;
 use crate::error::ReplicationError;
+use crate::fault::LinkOutage;
 use crate::handle::{LinkStatus, Replication};
 use crate::link::{Evidence, OpenLink, TargetState};
-use crate::rescan::ListingMark;
-use crate::sink::CONCURRENCY;
+use crate::sink::{CONCURRENCY, LinkSink};
+use crate::walk::{ListingMark, VersionVisitor};
 
 /// One page of a comparison.
 #[derive(Debug, Default)]
@@ -78,13 +80,96 @@ impl Replication {
         position: Option<&str>,
     ) -> Result<VerifyPage, ReplicationError> {
         let link = self.open_listed(status).await?;
+        LinkSink::new(self.feeds.clone(), link).verify_page(position).await
+    }
+}
+
+impl LinkSink {
+    pub(crate) async fn verify_page(
+        &self,
+        position: Option<&str>,
+    ) -> Result<VerifyPage, ReplicationError> {
         let position = position.map_or(Ok(VerifyPosition::Source(None)), serde_json::from_str);
         match position.map_err(|_| ReplicationError::invalid("the position is malformed"))? {
-            VerifyPosition::Source(after) => {
-                link.verify_source(after, self.feeds.tuning.page_entries).await
-            }
-            VerifyPosition::Target(after) => link.verify_target(after).await,
+            VerifyPosition::Source(after) => Ok(self.verify_source(after).await?),
+            VerifyPosition::Target(after) => self.link.verify_target(after).await,
         }
+    }
+
+    async fn verify_source(&self, after: ListingMark) -> Result<VerifyPage, LinkOutage> {
+        let walked = self.walk(after, &VerifyVisitor(self)).await?;
+        let mut page = VerifyPage::before(match walked.next {
+            Some(_) => Some(VerifyPosition::Source(walked.next)),
+            None => self.link.keeps_ids().then_some(VerifyPosition::Target(None)),
+        });
+        page.exclusions = self.link.exclusions();
+        for finding in walked.findings.into_iter().flatten() {
+            page.note(finding);
+            page.compared += 1;
+        }
+        Ok(page)
+    }
+}
+
+struct VerifyVisitor<'a>(&'a LinkSink);
+
+#[async_trait::async_trait]
+impl VersionVisitor for VerifyVisitor<'_> {
+    /// `None` for a version that cannot be compared by its kind.
+    type Finding = Option<VersionFinding>;
+
+    fn concurrency(&self) -> usize {
+        CONCURRENCY
+    }
+
+    async fn visit(&self, version: &RuledVersion<'_>) -> Result<Self::Finding, LinkOutage> {
+        let link = &self.0.link;
+        let RuledVersion { key, found, .. } = version;
+        let name = found.version.name();
+        let named = |what: &str| VersionDifference {
+            key: (*key).to_owned(),
+            version: name.to_string(),
+            what: what.to_owned(),
+        };
+        let differs = |what: &str| VersionFinding::Difference(named(what));
+        let Some(source) = &link.source else { return Ok(None) };
+        let Some(own) = link.engine.export_loss(source, key, name).await? else { return Ok(None) };
+        match own.verdict.state() {
+            CopyState::Readable => {}
+            CopyState::Lost => return Ok(Some(differs("its bytes are lost on this site"))),
+            CopyState::Unknown => {
+                return Ok(Some(differs(
+                    "cannot be compared: its drives on this site are offline",
+                )));
+            }
+        }
+        if !found.is_head && !link.keeps_ids() {
+            let omission =
+                || VersionFinding::Omission(named("noncurrent, and not replicated in full"));
+            return Ok(version.is_marked().then(omission));
+        }
+        if found.needs_customer_key() {
+            return Ok(Some(differs("never sent: only its writer has its key (SSE-C)")));
+        }
+        Ok(Some(match self.0.examine(version, Evidence::Bytes).await? {
+            TargetState::Holds(_) => VersionFinding::Equal,
+            TargetState::HoldsWithout(_, what) => {
+                VersionFinding::Omission(named(&format!("kept without {what}")))
+            }
+            TargetState::Unproven => differs("cannot be compared: its ETag there is no digest"),
+            TargetState::Unexamined(cause) => differs(&format!("cannot be compared: {cause}")),
+            TargetState::Stale(what) => differs(what),
+            TargetState::Other(what) => differs(&what.to_string()),
+            TargetState::Lost => differs("missing at the target, which has lost its bytes"),
+            TargetState::Deleted => differs("missing at the target, which has deleted it"),
+            TargetState::Expired => {
+                differs("missing at the target, whose lifecycle has expired it")
+            }
+            TargetState::Lacks | TargetState::Missing => match found.version.object() {
+                Some(_) => differs("missing at the target"),
+                None => differs("marker missing at the target"),
+            },
+        }))
     }
 }
 
@@ -121,33 +206,9 @@ impl OpenLink {
         exclusions
     }
 
-    async fn verify_source(
-        &self,
-        after: ListingMark,
-        max: usize,
-    ) -> Result<VerifyPage, ReplicationError> {
-        let (listing, next) = self.list(after, max).await?;
-        let mut page = VerifyPage::before(match next {
-            Some(_) => Some(VerifyPosition::Source(next)),
-            None => self.keeps_ids().then_some(VerifyPosition::Target(None)),
-        });
-        page.exclusions = self.exclusions();
-        let prober = LinkProber::default();
-        let listed = listing.versions.iter();
-        let checks =
-            Vec::from_iter(listed.map(|it| Box::pin(self.compare_own(&prober, it.key(), it.name))));
-        let mut checks = stream::iter(checks).buffered(CONCURRENCY);
-        while let Some(finding) = checks.try_next().await? {
-            let Some(finding) = finding else { continue };
-            page.note(finding);
-            page.compared += 1;
-        }
-        Ok(page)
-    }
-
     async fn verify_target(&self, after: ListingMark) -> Result<VerifyPage, ReplicationError> {
         let query = s3_client::VersionQuery { after, ..Default::default() };
-        let listing = self.client.list_versions(&query).await.map_err(unreadable)?;
+        let listing = self.store.list(&query).await.map_err(unreadable)?;
         let mut page =
             VerifyPage::before(listing.next.map(|next| VerifyPosition::Target(Some(next))));
         let checks =
@@ -155,66 +216,6 @@ impl OpenLink {
         let findings: Vec<_> = checks.buffered(CONCURRENCY).try_collect().await?;
         findings.into_iter().flatten().for_each(|finding| page.note(finding));
         Ok(page)
-    }
-
-    async fn compare_own(
-        &self,
-        prober: &LinkProber,
-        key: &str,
-        name: VersionName,
-    ) -> Result<Option<VersionFinding>, ReplicationError> {
-        let Some(found) = self.read(key, Some(name)).await? else { return Ok(None) };
-        let Some(rule) = self.rule_for(key, &found.version) else { return Ok(None) };
-        let facts = found.version.replication();
-        let named = |what: &str| VersionDifference {
-            key: key.to_owned(),
-            version: name.to_string(),
-            what: what.to_owned(),
-        };
-        let differs = |what: &str| VersionFinding::Difference(named(what));
-        let Some(source) = &self.source else { return Ok(None) };
-        let loss = self.engine.export_loss(source, key, name).await?;
-        if !loss.lost.is_empty() {
-            return Ok(Some(differs("its bytes are lost on this site")));
-        }
-        if loss.is_offline {
-            return Ok(Some(differs("cannot be compared: its drives on this site are offline")));
-        }
-        if !found.is_head && !self.keeps_ids() {
-            let has_failed = facts.failed_slots >> rule.slot & 1 == 1;
-            return Ok(has_failed.then(|| {
-                VersionFinding::Omission(named("noncurrent, and not replicated in full"))
-            }));
-        }
-        if found.needs_customer_key() {
-            return Ok(Some(differs("never sent: only its writer has its key (SSE-C)")));
-        }
-        let state = match Box::pin(self.inspect(key, &found, Evidence::Bytes)).await {
-            Ok(state) => state,
-            Err(error) => {
-                let outage =
-                    |cause| ReplicationError::invalid(format!("cannot read the target: {cause}"));
-                prober.require_working(self, &error).await.map_err(outage)?;
-                return Ok(Some(differs(&format!("cannot be compared: {error}"))));
-            }
-        };
-        Ok(Some(match state {
-            TargetState::Holds => VersionFinding::Equal,
-            TargetState::HoldsWithout(what) => {
-                VersionFinding::Omission(named(&format!("kept without {what}")))
-            }
-            TargetState::Unproven => differs("cannot be compared: its ETag there is no digest"),
-            TargetState::Stale(what) | TargetState::Other(what) => differs(what),
-            TargetState::Lost => differs("missing at the target, which has lost its bytes"),
-            TargetState::Deleted => differs("missing at the target, which has deleted it"),
-            TargetState::Expired => {
-                differs("missing at the target, whose lifecycle has expired it")
-            }
-            TargetState::Lacks | TargetState::Missing => match found.version.object() {
-                Some(_) => differs("missing at the target"),
-                None => differs("marker missing at the target"),
-            },
-        }))
     }
 
     async fn compare_listed(

@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures::{StreamExt as _, stream};
 use object_records::object::Body;
 use object_records::version::Version;
-use objects::{BodySource, ExportedSlot, SiteBucket, SlotChange};
+use objects::{BodySource, Evidence, ExportedSlot, SiteBucket, SlotChange};
 use types::Revision;
 
 use crate::backlog::{Backlog, Carriage, OpenSlot, SlotId};
@@ -134,18 +134,29 @@ impl Delivery<'_> {
                 Carriage::Staged(stage) => Some(BodySource::Stage(stage)),
                 _ => None,
             };
+            let is_deleted = version.as_ref().is_none_or(|it| it.object().is_none());
+            let may_be_last_copy = is_deleted && self.was_unreadable(&id, &slot).await?;
             let change = SlotChange {
                 key,
                 name: slot.name,
                 version,
                 source,
-                evidence: slot.evidence,
+                evidence: if may_be_last_copy { Evidence::Unexplained } else { slot.evidence },
                 is_reported_lost: slot.is_reported_lost,
             };
             Ok(Parcel { id: id.clone(), change, carries, is_withheld })
         };
         let parcel = parcel.await;
         (id, parcel)
+    }
+
+    /// Whether a client has deleted the slot's version while its bytes could not be read here. A record from before the
+    /// slot's first entry is that of an earlier null version.
+    async fn was_unreadable(&self, id: &SlotId, slot: &OpenSlot) -> Result<bool, Fault> {
+        let engine = &self.line.handles.engine;
+        let removed_at = engine.unreadable_removal(self.bucket.id, &id.key, slot.name).await?;
+        let since = slot.since.filter(|_| !slot.is_compared).map(|since| since.revision());
+        Ok(removed_at.is_some() && removed_at >= since)
     }
 
     /// The length of an object that one call can carry.

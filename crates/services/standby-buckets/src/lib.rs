@@ -5,13 +5,24 @@
 //! the same way: it makes the first copy, closes a gap in the feed, and verifies each bucket once a day. A slot can be sent
 //! any number of times, so nothing but a cursor and a few notes is stored.
 //!
+//! | word | meaning |
+//! |---|---|
+//! | line | the calls to the standby, with their budgets of bytes |
+//! | survey | one reading of all buckets of the primary |
+//! | sighting | the end of a bucket's feed and its settings in one survey; the standby is complete at its time once it has both |
+//! | ticket | the standby's revision at a listing of its buckets; it lets no late call create a bucket that is gone |
+//! | carriage | the way of a slot's bytes: in the call, or in a transfer before it |
+//! | notes | what is stored with a bucket's cursor: its comparison, and its failed slots |
+//! | window | the number of slots that a bucket may have open |
+//!
 //! | module | contents |
 //! |---|---|
 //! | `part` | the trait of the pair; `left_behind` names what is never sent |
 //! | `sender` | one step over all buckets; it starts a `round` for each that has work |
 //! | `backlog` | a bucket's open slots, and what is stored of them |
 //! | `comparison`, `delivery`, `transfer` | open slots; send them; send the bytes of large versions |
-//! | `losses` | finds the versions whose bytes the standby has lost, so that they are sent again |
+//! | `search` | examines a site's bytes, and sums up the pages of that |
+//! | `losses`, `healing` | send again what the standby has lost; fetch what the primary has lost |
 //! | `restrictions` | keeps a call from overtaking its tenant's public access block |
 //! | `line`, `wire`, `receiver` | make the calls; their messages; answer them |
 //!
@@ -21,6 +32,7 @@ mod backlog;
 mod comparison;
 mod delivery;
 mod fault;
+mod healing;
 mod left_behind;
 mod line;
 mod losses;
@@ -28,6 +40,7 @@ mod part;
 mod receiver;
 mod restrictions;
 mod round;
+mod search;
 mod sender;
 #[cfg(test)]
 mod tests;

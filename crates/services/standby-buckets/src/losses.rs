@@ -7,19 +7,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use kv::Key;
+use copy_verdict::{CopyDoubt, CopyVerdict};
 use object_records::site::SiteMark;
-use objects::{BucketSurvey, SiteBucket, UnreadableCopy, VersionName};
-use standby::{PartError, Shortfall};
+use objects::{BucketSurvey, SiteBucket, VersionName};
+use standby::Shortfall;
 use tenancy::site::SiteRole;
 use tokio::task::JoinSet;
 
-use crate::fault::{Fault, part_error};
+use crate::fault::Fault;
 use crate::line::{Handles, Line};
+use crate::search::{SearchFindings, is_among_versions};
 use crate::wire;
 
-/// The longest pause between two searches.
-const PAUSE: Duration = Duration::from_secs(30);
+/// The pause between two searches that find nothing, unless they take long.
+pub(crate) const PAUSE: Duration = Duration::from_secs(30);
 /// After a failure the search waits as long as a round does after this many.
 const FAILURES_OF_PAUSE: u32 = 4;
 /// The losses are reported as unknown when a search has taken this long: one that is awaited, and any other.
@@ -27,9 +28,8 @@ const AWAITED_PATIENCE: Duration = Duration::from_secs(5);
 const ROUTINE_PATIENCE: Duration = Duration::from_secs(60);
 /// The search waits this long for buckets to take the losses of a reply. The next search finds the rest again.
 const UNSENT_PATIENCE: Duration = Duration::from_secs(30);
-/// The standby begins no further page of a call after this time, or with this many losses.
-const CALL_TIME: Duration = Duration::from_secs(1);
-const CALL_LOSSES: usize = 1024;
+/// Searches that find nothing take at most this part of the time.
+const REST_FACTOR: u32 = 10;
 
 /// The primary's knowledge of the standby's losses. Times are those of the monotonic clock.
 #[derive(Default)]
@@ -42,8 +42,8 @@ pub(crate) struct Losses {
     due_at: Duration,
     /// Set if the last call has failed.
     fault: Option<Fault>,
-    /// Those of the last whole search.
-    findings: Findings,
+    /// The last whole search.
+    last: Search,
     /// Set if that search began after this sender, and after a switchover under way.
     is_current: bool,
     /// The searches in a row that had findings.
@@ -59,24 +59,13 @@ pub(crate) struct LostSlot {
     pub(crate) name: VersionName,
 }
 
+#[derive(Default)]
 struct Search {
     began_at: Duration,
     from: Option<Vec<u8>>,
-    findings: Findings,
-}
-
-/// The maps have one key as an example for each name of a bucket.
-#[derive(Default)]
-struct Findings {
-    lost: BTreeMap<String, String>,
-    offline: BTreeMap<String, String>,
-    doubt: Option<String>,
-}
-
-impl Findings {
-    fn is_empty(&self) -> bool {
-        self.lost.is_empty() && self.offline.is_empty() && self.doubt.is_none()
-    }
+    /// Set once the standby has had to ask its drives about every version.
+    is_thorough: bool,
+    findings: SearchFindings,
 }
 
 impl Losses {
@@ -86,7 +75,7 @@ impl Losses {
         let is_handing_over = line.site.role == SiteRole::HandingOver
             || survey.buckets.iter().any(|it| it.flags.site.mark == SiteMark::Frozen);
         if is_handing_over && !self.is_handing_over {
-            *self = Self { findings: std::mem::take(&mut self.findings), ..Self::default() };
+            *self = Self { last: std::mem::take(&mut self.last), ..Self::default() };
         }
         self.is_handing_over = is_handing_over;
         let handles = &*line.handles;
@@ -104,7 +93,7 @@ impl Losses {
             self.unsent.retain(|id, lost| has_time && ours.contains(id) && !lost.is_empty());
         }
         if self.call.is_empty() && self.unsent.is_empty() && now >= self.due_at {
-            let new = || Search { began_at: now, from: None, findings: Findings::default() };
+            let new = || Search { began_at: now, ..Search::default() };
             let call = wire::LossesCall { from: self.search.get_or_insert_with(new).from.clone() };
             let line = line.clone();
             self.call.spawn(async move { Ok(line.call(wire::LOSSES, call).await?) });
@@ -114,29 +103,30 @@ impl Losses {
     fn take_reply(&mut self, reply: wire::LossesReply, handles: &Handles) -> Result<(), Fault> {
         let Some(search) = &mut self.search else { return Ok(()) };
         self.unsent_until = handles.now() + UNSENT_PATIENCE;
-        for wire::Loss { bucket, key, name, identity, is_offline } in reply.losses {
-            if is_offline {
-                search.findings.offline.entry(bucket).or_insert(key);
-                continue;
-            }
-            search.findings.lost.entry(bucket).or_insert_with(|| key.clone());
+        search.findings.take(&reply)?;
+        for wire::Loss { key, name, identity, .. } in
+            reply.losses.into_iter().filter(|it| !it.is_offline)
+        {
             let slot = LostSlot { key, name: wire::version_name(&name)? };
             self.unsent.entry(identity).or_default().push(slot);
         }
-        search.findings.doubt = search.findings.doubt.take().or(reply.doubt);
+        search.is_thorough |= reply.next.as_deref().is_some_and(is_among_versions);
         search.from = reply.next;
         let Some(ended) = self.search.take_if(|search| search.from.is_none()) else {
             return Ok(());
         };
-        self.findings = ended.findings;
+        self.last = ended;
         self.is_current = true;
         let mut pause = PAUSE;
-        if self.findings.is_empty() {
+        if self.last.findings.is_readable() {
             self.troubled_searches = 0;
+            pause = pause.max(handles.now().saturating_sub(self.last.began_at) * REST_FACTOR);
         } else {
             // Only another search can show that the bytes are back.
             self.troubled_searches = self.troubled_searches.saturating_add(1);
-            let can_wait = !self.is_handing_over;
+            // A census ends by itself, and a call meanwhile costs little.
+            let doubt = self.last.findings.verdict.and_then(|verdict| verdict.doubt());
+            let can_wait = !self.is_handing_over && doubt != Some(CopyDoubt::Uncounted);
             pause = pause.min(handles.tuning.pause_after(self.troubled_searches, can_wait));
         }
         self.due_at = handles.now() + pause;
@@ -156,7 +146,12 @@ impl Losses {
     /// The reason why the search has not ended.
     fn obstacle(&self, now: Duration) -> Option<&str> {
         let patience = if self.is_current { ROUTINE_PATIENCE } else { AWAITED_PATIENCE };
-        let is_late = self.search.as_ref().is_some_and(|it| now >= it.began_at + patience);
+        let is_late = self.search.as_ref().is_some_and(|it| {
+            // Drives have come into doubt since the last search, so that vouches for nothing.
+            let is_outdated = it.is_thorough && !self.last.is_thorough;
+            let is_repeated = it.is_thorough && self.last.is_thorough && self.is_current;
+            is_outdated || (now >= it.began_at + patience && !is_repeated)
+        });
         match &self.fault {
             // The pair itself reports a line that is down.
             Some(fault) if fault.is_of_line && (self.is_current || !is_late) => None,
@@ -165,69 +160,24 @@ impl Losses {
         }
     }
 
+    /// The findings of the last whole search, and of the one under way.
+    fn findings(&self) -> Vec<&SearchFindings> {
+        [&self.last].into_iter().chain(&self.search).map(|search| &search.findings).collect()
+    }
+
     pub(crate) fn shortfalls(&self, now: Duration) -> Vec<Shortfall> {
-        let all = || [&self.findings].into_iter().chain(self.search.iter().map(|it| &it.findings));
-        let mut shortfalls = Vec::new();
-        let mut add = |examples: BTreeMap<&String, &String>, cause: &str| {
-            shortfalls.extend(examples.into_iter().map(|(bucket, key)| Shortfall {
-                what: "bytes of objects".to_owned(),
-                place: format!("bucket {bucket}, such as the key {key:?}"),
-                count: None,
-                cause: cause.to_owned(),
-            }));
-        };
-        add(
-            all().flat_map(|it| &it.lost).collect(),
-            "the standby's drives have lost them, and the primary sends them again",
-        );
-        add(all().flat_map(|it| &it.offline).collect(), "their drives at the standby are offline");
-        let doubt = all().find_map(|it| it.doubt.as_deref()).or(self.obstacle(now));
-        shortfalls.extend(doubt.map(|cause| Shortfall {
-            what: "the check for lost bytes".to_owned(),
-            place: "all buckets".to_owned(),
-            count: None,
-            cause: format!("its result is unknown: {cause}"),
-        }));
-        shortfalls
+        SearchFindings::shortfalls(&self.findings(), self.obstacle(now))
     }
-}
 
-/// The standby's answer to one call.
-pub(crate) async fn find(
-    handles: &Handles,
-    call: wire::LossesCall,
-) -> Result<wire::LossesReply, PartError> {
-    let engine = &handles.engine;
-    let ends_at = handles.now() + CALL_TIME;
-    let mut from = call.from.map(Key::new).transpose().map_err(|_| wire::malformed("position"))?;
-    let mut reply = wire::LossesReply::default();
-    // This comes before the tasks are read, because a sweep files its tasks before it ends a refill.
-    if engine.lacks_too_many_drives().await {
-        let doubt =
-            "more of the standby's drives are offline or being refilled than its parity covers";
-        reply.doubt = Some(doubt.to_owned());
-    }
-    loop {
-        let page = engine.unreadable_copies(from.as_ref()).await.map_err(part_error)?;
-        reply.losses.extend(page.versions.into_iter().map(loss_of));
-        if page.has_damage {
-            let doubt = "records at the standby are damaged: run `undercroft check` there";
-            reply.doubt = Some(doubt.to_owned());
-        }
-        from = page.next;
-        if from.is_none() || reply.losses.len() >= CALL_LOSSES || handles.now() >= ends_at {
-            reply.next = from.map(|key| key.as_bytes().to_vec());
-            return Ok(reply);
-        }
-    }
-}
-
-fn loss_of(copy: UnreadableCopy) -> wire::Loss {
-    wire::Loss {
-        bucket: copy.bucket.to_string(),
-        key: copy.key,
-        name: copy.name.to_string(),
-        identity: copy.identity.get(),
-        is_offline: !copy.is_lost,
+    /// Whether the standby can read its copy; `None` while [`Self::is_awaited`].
+    pub(crate) fn verdict(&self, now: Duration) -> Option<CopyVerdict> {
+        let age = now.saturating_sub(self.last.began_at);
+        let last = self.last.findings.verdict.map(|verdict| verdict.aged(age));
+        // A part of a search can show a loss, but not that there is none.
+        let partial = self.search.as_ref().and_then(|search| search.findings.verdict);
+        let partial = partial.filter(|verdict| !verdict.is_readable());
+        let doubt = self.obstacle(now).map(|_| CopyVerdict::unknown(CopyDoubt::NotExamined));
+        let news = partial.into_iter().chain(doubt).reduce(CopyVerdict::and);
+        news.or(last).filter(|_| !self.is_awaited(now))
     }
 }

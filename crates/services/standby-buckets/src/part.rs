@@ -8,7 +8,10 @@ use kv::Kv;
 use object_records::site::{KeepingCause, KeptBucket, SiteMark};
 use objects::{Engine, SiteError};
 use runtime::Runtime;
-use standby::{Kept, KeptCause, PartError, PartMode, SendProgress, Shortfall, SiteLink, SitePart};
+use standby::{
+    CopyExamination, Kept, KeptCause, PartError, PartMode, SendProgress, Shortfall, SiteLink,
+    SitePart,
+};
 use tenancy::site::SiteRecord;
 use tokio::sync::Mutex;
 use types::{AccountId, BucketName, ErrorKind};
@@ -20,7 +23,7 @@ use crate::line::{Handles, Line};
 use crate::receiver::Receiver;
 use crate::sender::Sender;
 use crate::tuning::Tuning;
-use crate::wire;
+use crate::{search, wire};
 
 /// The work of one call of [`SitePart::expire_kept`].
 const EXPIRY_TIME: Duration = Duration::from_secs(1);
@@ -39,6 +42,25 @@ pub struct BucketsPart {
 }
 
 impl BucketsPart {
+    /// Consumers drop an event whose sequencer is below one that they have seen, also from the other site.
+    async fn lift_sequencers(&self, mode: PartMode, site: &SiteRecord) -> Result<(), PartError> {
+        let Handles { engine, kv, runtime, .. } = &*self.handles;
+        let occasion = match mode {
+            PartMode::Leading if site.epoch > 1 => format!("{}/{}", site.pair, site.epoch),
+            PartMode::Alone => site.pair.clone(),
+            PartMode::Leading | PartMode::Frozen | PartMode::Following => return Ok(()),
+        };
+        let lift = || async {
+            let now = runtime.clock.timestamp();
+            let batch = feed::takeover_batch(&**kv, &occasion, site.epoch, now).await?;
+            let Some(batch) = batch else { return Ok(Some(())) };
+            Ok::<_, kv::KvError>(
+                kv::commit_known(&**kv, engine.next_batch_id(), batch).await?.map(drop),
+            )
+        };
+        Ok(kv::transact(runtime, lift).await?)
+    }
+
     /// For the buckets of `engine`, whose records are in `kv`.
     pub fn new(engine: Engine, kv: Arc<dyn Kv>, runtime: Runtime) -> Self {
         Self::tuned(engine, kv, runtime, Tuning::STANDARD)
@@ -66,8 +88,9 @@ fn id_of(kept: &KeptBucket) -> String {
     format!("bucket-{}", kept.bucket)
 }
 
-fn shown(kept: &KeptBucket) -> Kept {
+fn shown(kept: &KeptBucket, size_bytes: u64) -> Kept {
     let cause = match kept.cause {
+        KeepingCause::Removed if kept.shown_as.is_none() => KeptCause::Removed,
         KeepingCause::Deleted | KeepingCause::Removed => KeptCause::Deleted,
         KeepingCause::Unsent => KeptCause::Unsent,
     };
@@ -77,6 +100,7 @@ fn shown(kept: &KeptBucket) -> Kept {
         name: kept.shown_as.as_ref().unwrap_or(&kept.name).to_string(),
         account: kept.account,
         cause,
+        size_bytes: Some(size_bytes),
         kept_at: kept.kept_at_ms,
         expires_at: kept.discard.as_ref().and_then(|it| it.again_at_ms).or(kept.expires_at_ms),
     }
@@ -96,6 +120,8 @@ impl SitePart for BucketsPart {
             PartMode::Frozen => SiteMark::Frozen,
             PartMode::Following => SiteMark::Following,
         };
+        // Before the marks let a client write.
+        self.lift_sequencers(mode, site).await?;
         // After a switchover both sites are equal. After a promotion the copy rises, which voids these notes.
         let in_step = Notes { compared_at_ms: Some(runtime.clock.now()), ..Notes::new(site) };
         let in_step =
@@ -135,6 +161,10 @@ impl SitePart for BucketsPart {
         self.receiver.receive(site, call, body).await
     }
 
+    async fn examine(&self) -> Result<Option<CopyExamination>, PartError> {
+        search::examine(&self.handles).await.map(Some)
+    }
+
     async fn left_behind(&self) -> Result<Vec<Shortfall>, PartError> {
         left_behind(&self.handles.engine, &*self.handles.kv).await.map_err(part_error)
     }
@@ -146,17 +176,25 @@ impl SitePart for BucketsPart {
     }
 
     async fn kept(&self) -> Result<Vec<Kept>, PartError> {
-        let all = self.handles.engine.kept_buckets().await?;
-        let is_paired = tenancy::site::read(&*self.handles.kv).await?.is_some();
-        // Collected removals come back with their deleted bucket, or expire. Without a pair nothing expires, so an operator
-        // must see those that no deleted bucket takes along.
-        let is_listed = |kept: &&KeptBucket| {
-            let takes_it = |it: &KeptBucket| it.source == kept.source && it.number == 0;
-            kept.cause != KeepingCause::Removed
-                || kept.shown_as.is_some()
-                || !(is_paired || all.iter().any(takes_it))
-        };
-        Ok(all.iter().filter(is_listed).map(shown).collect())
+        let engine = &self.handles.engine;
+        let all = engine.kept_buckets().await?;
+        let mut listed: Vec<Kept> = Vec::new();
+        for of_source in all.chunk_by(|one, other| one.source == other.source) {
+            let whole = of_source.first().filter(|it| it.number == 0).map(|_| listed.len());
+            for kept in of_source {
+                let size_bytes = engine.kept_bytes(kept).await.map_err(part_error)?;
+                let kept = shown(kept, size_bytes);
+                // Collected removals come back, and go, with their deleted bucket.
+                match whole
+                    .filter(|_| kept.cause == KeptCause::Removed)
+                    .and_then(|at| listed.get_mut(at))
+                {
+                    Some(whole) => whole.size_bytes = whole.size_bytes.map(|own| own + size_bytes),
+                    None => listed.push(kept),
+                }
+            }
+        }
+        Ok(listed)
     }
 
     async fn hide_leftovers(&self, site: &SiteRecord, account: AccountId) -> Result<(), PartError> {

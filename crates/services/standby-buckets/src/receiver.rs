@@ -13,11 +13,12 @@ use types::{ErrorKind, Revision, limits};
 use crate::fault::{Fault, part_error};
 use crate::line::Handles;
 use crate::wire::{self, decode, encode};
-use crate::{losses, restrictions};
+use crate::{restrictions, search};
 
 /// The keys of one call that are applied at once. Concurrent commits share a sync of the metadata store.
 const KEYS_AT_ONCE: usize = 64;
 const JOINS_AT_ONCE: usize = 8;
+const FETCH_MAX_BYTES: u64 = standby::BODY_BYTES_MAX as u64 / 2;
 
 pub(crate) struct Receiver {
     handles: Arc<Handles>,
@@ -45,7 +46,8 @@ impl Receiver {
             wire::STAGE => encode(&self.stage(site, decode(body)?).await?),
             wire::PIECE => encode(&self.piece(site, decode(body)?).await?),
             wire::JOIN => encode(&self.join(site, decode(body)?).await?),
-            wire::LOSSES => encode(&losses::find(&self.handles, decode(body)?).await?),
+            wire::LOSSES => encode(&search::answer(&self.handles, decode(body)?).await?),
+            wire::FETCH => encode(&self.fetch(site, decode(body)?).await?),
             _ => {
                 let message = "this release does not know the call: upgrade the standby";
                 return Err(PartError::new(ErrorKind::NotImplemented, message));
@@ -155,6 +157,19 @@ impl Receiver {
         let key = wire::object_key(&call.key)?;
         let stage = wire::upload_id(&call.stage)?;
         copy.put_piece(&key, stage, &call.piece()?, call.bytes.clone()).await.map_err(part_error)
+    }
+
+    async fn fetch(
+        &self,
+        site: &SiteRecord,
+        call: wire::FetchCall,
+    ) -> Result<wire::FetchReply, PartError> {
+        let end = call.start.checked_add(call.len).filter(|_| call.len <= FETCH_MAX_BYTES);
+        let range = call.start..end.ok_or_else(|| wire::malformed("range"))?;
+        let copy = self.open(site, call.address.read()?).await?;
+        let key = wire::object_key(&call.key)?;
+        let bytes = copy.read_range(key.as_str(), &wire::record(&call.version)?, range).await;
+        Ok(wire::FetchReply { bytes: bytes.map_err(part_error)? })
     }
 
     /// A piece of 5 GiB may take longer than a call may, so the work goes on when the call is given up.

@@ -72,7 +72,7 @@ pub(crate) struct BucketSender {
     saved: Option<(u64, Notes)>,
     saved_at: Duration,
     next_page_at: Duration,
-    /// That of the last round.
+    /// The open slots that the last round was allowed.
     window: usize,
     fault: Option<Fault>,
     failures: u32,
@@ -170,7 +170,7 @@ impl BucketSender {
                         "changes do not reach the standby; they are retried"
                     );
                 }
-                // The pair itself reports a line that is down. One that carries descriptions and no objects is news.
+                // The pair itself reports a line that is down. Report the failure if settings arrive but objects do not.
                 let is_line_down = fault.is_of_line && self.must_describe;
                 self.fault = (!is_line_down).then_some(fault);
                 // The standby may have lost the bucket.

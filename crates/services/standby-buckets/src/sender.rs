@@ -14,6 +14,7 @@ use tokio::task::JoinSet;
 use types::{BucketId, BucketName, ErrorKind, Revision};
 
 use crate::fault::{Fault, part_error};
+use crate::healing::Healing;
 use crate::line::Line;
 use crate::losses::Losses;
 use crate::round::{BucketReport, BucketSender, RoundOrder};
@@ -44,6 +45,7 @@ pub(crate) struct Sender {
     buckets: BTreeMap<BucketId, Tracked>,
     rounds: JoinSet<(BucketId, Box<BucketSender>)>,
     losses: Losses,
+    healing: Healing,
 }
 
 /// The standby's answer to a listing.
@@ -88,6 +90,7 @@ impl Sender {
             buckets: BTreeMap::new(),
             rounds: JoinSet::new(),
             losses: Losses::default(),
+            healing: Healing::default(),
         }
     }
 
@@ -111,6 +114,7 @@ impl Sender {
             self.take_listing(reply, &survey, at);
         }
         self.losses.advance(line, &survey);
+        self.healing.advance(line);
         self.start_rounds(line, &survey, at);
         self.drop_surplus(line, at).await;
         let all = async {
@@ -265,7 +269,14 @@ impl Sender {
         let has_more = !self.rounds.is_empty()
             || self.listing.as_ref().is_none_or(is_untried)
             || survey.buckets.iter().any(has_work);
-        SendProgress { complete_at, missing: self.missing(survey, now), copying, has_more }
+        SendProgress {
+            complete_at,
+            missing: self.missing(survey, now),
+            verdict: self.losses.verdict(now),
+            lost_at_primary: self.healing.shortfalls(),
+            copying,
+            has_more,
+        }
     }
 
     fn missing(&self, survey: &BucketSurvey, now: Duration) -> Vec<Shortfall> {

@@ -37,6 +37,8 @@ pub(crate) const PIECE: &str = "piece";
 pub(crate) const JOIN: &str = "join";
 /// A [`LossesCall`] gives a [`LossesReply`].
 pub(crate) const LOSSES: &str = "losses";
+/// A [`FetchCall`] gives a [`FetchReply`]. Release 0.4 does not know it.
+pub(crate) const FETCH: &str = "fetch";
 
 /// By their numbers on the wire.
 const EVIDENCES: [Evidence; 3] = [Evidence::Unexplained, Evidence::Suspect, Evidence::Witnessed];
@@ -252,6 +254,30 @@ pub(crate) struct LossesReply {
     /// A reason why the search may miss losses, for people.
     #[prost(string, optional, tag = "3")]
     pub(crate) doubt: Option<String>,
+    /// The JSON of the verdict on what this reply covers, or of null. Release 0.4 sends none.
+    #[prost(bytes = "vec", optional, tag = "4")]
+    pub(crate) verdict: Option<Vec<u8>>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct FetchCall {
+    #[prost(message, required, tag = "1")]
+    pub(crate) address: Address,
+    #[prost(string, tag = "2")]
+    pub(crate) key: String,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub(crate) version: Bytes,
+    #[prost(uint64, tag = "4")]
+    pub(crate) start: u64,
+    #[prost(uint64, tag = "5")]
+    pub(crate) len: u64,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct FetchReply {
+    /// `None` if the standby lacks the version.
+    #[prost(bytes = "bytes", optional, tag = "1")]
+    pub(crate) bytes: Option<Bytes>,
 }
 
 pub(crate) fn malformed(what: &str) -> PartError {

@@ -21,7 +21,7 @@ use standby::{Kept, KeptCause, PartError, PartMode, SendProgress, Shortfall, Sit
 use table_backups::{KeptBackup, KeptBackups, LoggedTable, Transfer, TransferKind, TransferStatus};
 use tables::SiteError;
 use tables::engine::Engine;
-use tables::engine::site::SiteTables;
+use tables::engine::site::{LostPositions, SiteTables};
 use tables::schema::site::{KeepCause, KeptTable, TableMode};
 use tenancy::site::SiteRecord;
 use types::{AccountId, ErrorKind, TableId, TableName};
@@ -80,9 +80,29 @@ fn shown_backup(backup: &KeptBackup) -> Kept {
         name: backup.name.clone(),
         account: backup.account,
         cause: KeptCause::Unsent,
+        size_bytes: Some(backup.size_bytes),
         kept_at: backup.kept_at_ms,
         expires_at: backup.expires_at_ms,
     }
+}
+
+fn shown_positions(lost: LostPositions) -> Vec<Shortfall> {
+    let scans = (lost.scans > 0).then(|| Shortfall {
+        what: "positions of scans".to_owned(),
+        place: NAME.to_owned(),
+        count: None,
+        cause: "a scan that continues at the other site would skip items, so clients must begin it again. That ends \
+                once both sites have run `undercroft upgrade finalize` with release 0.5 or later"
+            .to_owned(),
+    });
+    let streams = lost.streams.into_iter().map(|table| Shortfall {
+        what: "older stream records".to_owned(),
+        place: format!("table {} of account {}", table.name, table.owner),
+        count: None,
+        cause: "the standby's stream begins with its last full copy of the tables, so consumers must read them here"
+            .to_owned(),
+    });
+    scans.into_iter().chain(streams).collect()
 }
 
 fn backup_not_kept() -> PartError {
@@ -189,7 +209,12 @@ impl SitePart for TablesPart {
             count: Some(count),
             cause: cause.to_owned(),
         };
-        Ok(kinds.into_iter().filter(|(_, count, _)| *count > 0).map(shortfall).collect())
+        let kinds = kinds.into_iter().filter(|(_, count, _)| *count > 0);
+        let mut left = Vec::from_iter(kinds.map(shortfall));
+        if let Some(tables) = &self.tables {
+            left.extend(shown_positions(tables.lost_positions().await.map_err(part_error)?));
+        }
+        Ok(left)
     }
 
     async fn contents(&self) -> Result<Vec<String>, PartError> {
@@ -202,7 +227,7 @@ impl SitePart for TablesPart {
         let Some(tables) = &self.tables else { return Ok(Vec::new()) };
         let site = tenancy::site::read(&*self.kv).await?;
         let keep_deleted = site.map(|(site, _)| site.keep_deleted());
-        let shown = |kept: KeptTable| Kept {
+        let shown = |kept: KeptTable, size_bytes| Kept {
             id: format!("{KEPT_PREFIX}{}", kept.id),
             kind: "table".to_owned(),
             name: if kept.is_shown { &kept.stored_as } else { &kept.name }.to_string(),
@@ -211,11 +236,15 @@ impl SitePart for TablesPart {
                 KeepCause::Deleted => KeptCause::Deleted,
                 KeepCause::Unsent => KeptCause::Unsent,
             },
+            size_bytes,
             kept_at: kept.kept_at_ms,
             expires_at: keep_deleted.and_then(|keep| kept.expires_at(keep)),
         };
-        let mut all =
-            Vec::from_iter(tables.kept().await.map_err(part_error)?.into_iter().map(shown));
+        let mut all = Vec::new();
+        for kept in tables.kept().await.map_err(part_error)? {
+            let size_bytes = tables.kept_bytes(&kept).await.map_err(part_error)?;
+            all.push(shown(kept, size_bytes));
+        }
         all.extend(self.backups.list().await?.iter().map(shown_backup));
         Ok(all)
     }

@@ -120,6 +120,18 @@ impl Sender<'_> {
             );
             return self.begin_at(now.revision, memory, &status).await;
         }
+        if self.should_share_order(&status).await? {
+            tracing::info!(
+                "both sites use format 5, so the standby gets a fresh copy of the tables in this site's order"
+            );
+            return self.begin(memory, &status).await;
+        }
+        // Before a delivery, which may complete a copy, and before any step reports the standby as current.
+        let standby = self.log.standby.after(&status.replica);
+        if standby != self.log.standby {
+            self.tables.note_standby(&self.log, standby).await.map_err(part_error)?;
+            return Ok(SendProgress { copying: copying(&status.replica), ..go_on() });
+        }
         self.release(memory, position).await?;
         let is_idle = memory.empty.start == position.through;
         let after = if is_idle { memory.empty.end } else { position.through };
@@ -165,6 +177,10 @@ impl Sender<'_> {
         if status.replica.copy.is_some() {
             return Ok(SendProgress { copying: copying(&status.replica), missing, ..go_on() });
         }
+        if self.log.standby.after(&status.replica) != standby {
+            // The copy has just ended. The next step notes that.
+            return Ok(SendProgress { missing, ..go_on() });
+        }
         let mut has_more = has_backlog;
         if status.replica.unreadable == 0 {
             memory.recheck = Recheck::default();
@@ -183,14 +199,21 @@ impl Sender<'_> {
         Ok(SendProgress {
             complete_at: complete_at(&mut memory.goal, now, through),
             missing,
-            copying: None,
             has_more,
+            ..SendProgress::default()
         })
     }
 
     /// Where the standby goes on in this log, if it does.
     fn position(&self, replica: &Replica) -> Option<LogPosition> {
         replica.receiving().filter(|it| it.log == self.log.id && it.copy == self.copy)
+    }
+
+    async fn should_share_order(&self, status: &ReplicaStatus) -> Result<bool, PartError> {
+        if !status.replica.receiving_order().is_separate() || status.possible_order.is_separate() {
+            return Ok(false);
+        }
+        Ok(!self.tables.possible_order().await.map_err(part_error)?.is_separate())
     }
 
     async fn begin(
@@ -207,8 +230,9 @@ impl Sender<'_> {
         memory: &mut SenderMemory,
         status: &ReplicaStatus,
     ) -> Result<SendProgress, PartError> {
+        let order = self.tables.possible_order().await.map_err(part_error)?;
         let beginning =
-            Beginning { expected: status.version, log: self.log, copy: self.copy, newest };
+            Beginning { expected: status.version, log: self.log, copy: self.copy, newest, order };
         let reply = self.call(wire::BEGIN, standby::encode(&beginning)?).await?;
         Ok(unfinished(memory, reply))
     }

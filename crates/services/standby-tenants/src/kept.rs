@@ -20,6 +20,7 @@ impl TenantsConfig {
                 name: kept.name.to_string(),
                 account: queue.tenant,
                 cause: KeptCause::Unsent,
+                size_bytes: None,
                 kept_at: kept.kept_at_ms,
                 expires_at: None,
             })

@@ -252,6 +252,7 @@ impl SenderState {
             missing,
             copying: self.compared_at.is_none().then_some(copying),
             has_more: !is_log_sent || self.next_account.is_some(),
+            ..SendProgress::default()
         }
     }
 }

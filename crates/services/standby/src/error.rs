@@ -1,5 +1,6 @@
 //! The errors of operators' orders.
 
+use copy_verdict::CopyVerdict;
 use kv::{Contended, KvError};
 use types::ErrorKind;
 
@@ -68,6 +69,13 @@ pub enum SiteError {
         "this site has no whole copy of {0}, so what it lacks is unknown; --accept-incomplete promotes it all the same"
     )]
     Incomplete(String),
+    /// A promotion would serve objects that cannot be read, or may do so.
+    #[error(
+        "nothing was changed, because the state of this site's copy is {}: {}. See `undercroft site status`; \
+         --accept-incomplete promotes it all the same",
+        .0.state(), .0.evidence()
+    )]
+    Unreadable(CopyVerdict),
     /// The order is recorded, and goes on in the background.
     #[error("{0}. The order is recorded and goes on: watch `undercroft site status`")]
     Unfinished(String),
@@ -106,9 +114,11 @@ impl SiteError {
             | Self::OfferRefused { .. }
             | Self::Ambiguous(_) => ErrorKind::Invalid,
             Self::NotPaired | Self::NotKept(_) => ErrorKind::NotFound,
-            Self::Paired(_) | Self::Order(_) | Self::NotReady(_) | Self::Incomplete(_) => {
-                ErrorKind::Conflict
-            }
+            Self::Paired(_)
+            | Self::Order(_)
+            | Self::NotReady(_)
+            | Self::Incomplete(_)
+            | Self::Unreadable(_) => ErrorKind::Conflict,
             Self::NoKeyring | Self::NoWayBack(_) | Self::GivenUp(_) => ErrorKind::Unavailable,
             Self::Unfinished(_) => ErrorKind::Unknown,
             Self::Link(error) => error.kind(),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::error::SiteError;
-use crate::part::{Kept, SitePart};
+use crate::part::{Kept, KeptCause, SitePart};
 use crate::site::LocalSite;
 
 impl LocalSite {
@@ -55,6 +55,10 @@ impl LocalSite {
                     named.push((part.clone(), kept));
                 }
             }
+        }
+        // Removed versions bear the name of their bucket, but an operator who gives it means the bucket.
+        if named.iter().any(|(_, kept)| kept.cause != KeptCause::Removed) {
+            named.retain(|(_, kept)| kept.cause != KeptCause::Removed);
         }
         if named.len() > 1 {
             return Err(SiteError::Ambiguous(id));

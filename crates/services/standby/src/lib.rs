@@ -5,11 +5,20 @@
 //! intent, so a kill at any step resumes. `report` keeps the account of what a failover would lose, and `serials` reveals
 //! a site whose disks were rolled back.
 //!
+//! | word | meaning |
+//! |---|---|
+//! | part | one kind of data: tenants, buckets or tables |
+//! | copy | a number that rises whenever the primary must assume nothing about the standby |
+//! | standing | a site's role, epoch, copy and serials, as it tells them to the other |
+//! | shortfall | something that a failover would not find |
+//! | kept | set aside at one site, hidden from clients until an operator recovers it |
+//!
 //! Not here: the data itself (`standby-tenants`, `standby-buckets`, `standby-tables`), and HTTP's server side (`api-standby`).
 
 mod answers;
 mod calls;
 mod error;
+mod examination;
 mod kept;
 mod line;
 mod link;
@@ -35,7 +44,8 @@ pub use line::{OutboundTransport, SiteTransport};
 pub use link::{BODY_BYTES_MAX, LinkError, OtherParts, PartCalls, SiteLink, decode, encode};
 pub use pairing::PairingRequest;
 pub use part::{
-    CopyProgress, Kept, KeptCause, PartError, PartMode, SendProgress, Shortfall, SitePart,
+    CopyExamination, CopyProgress, Kept, KeptCause, PartError, PartMode, SendProgress, Shortfall,
+    SitePart,
 };
 pub use report::PartReport;
 pub use roles::OrderRefusal;

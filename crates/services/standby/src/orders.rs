@@ -77,12 +77,8 @@ impl LocalSite {
             let pair = self.read_paired().await?;
             let other = self.line(&pair.site)?.standing().await.ok();
             let next = pair.standing.promote(other.as_ref())?;
-            let parts = self.report(&pair).await?.parts.into_iter();
-            let unfinished = parts.filter(|part| part.loss_ms.is_none()).map(|part| part.name);
-            let unfinished = Vec::from_iter(unfinished).join(", ");
-            if pair.site.role == SiteRole::Standby && !unfinished.is_empty() && !accepts_incomplete
-            {
-                return Err(SiteError::Incomplete(unfinished));
+            if pair.site.role == SiteRole::Standby && !accepts_incomplete {
+                self.require_readable_copy(&pair).await?;
             }
             self.order(&pair, &next).await
         };
@@ -91,6 +87,22 @@ impl LocalSite {
         match pair.site.role {
             SiteRole::Primary => Ok(()),
             _ => Err(OrderRefusal::PrimaryAnswers.into()),
+        }
+    }
+
+    async fn require_readable_copy(&self, pair: &PairReading) -> Result<(), SiteError> {
+        let parts = self.report(pair).await?.parts.into_iter();
+        let unfinished = parts.filter(|part| part.loss_ms.is_none()).map(|part| part.name);
+        let unfinished = Vec::from_iter(unfinished).join(", ");
+        if !unfinished.is_empty() {
+            return Err(SiteError::Incomplete(unfinished));
+        }
+        let examination = self.examine_copy(STEP_WAIT).await;
+        let mut report = self.report(pair).await?;
+        report.note_examination(examination);
+        match report.verdict().filter(|verdict| !verdict.is_readable()) {
+            Some(verdict) => Err(SiteError::Unreadable(verdict)),
+            None => Ok(()),
         }
     }
 
@@ -248,5 +260,7 @@ fn obstacle(report: &LossReport, limit: Duration) -> Option<String> {
         let cause = cause.map(|cause| format!(" ({cause})")).unwrap_or_default();
         Some(format!("its {} {state}{cause}", part.name))
     });
-    report.mode_error.clone().or(lacking).or(late)
+    let unreadable = report.verdict().filter(|verdict| !verdict.is_readable());
+    let unreadable = unreadable.map(|it| format!("its copy is {}: {}", it.state(), it.evidence()));
+    report.mode_error.clone().or(lacking).or(unreadable).or(late)
 }

@@ -4,6 +4,7 @@ use std::fmt::{self, Display};
 use std::time::Duration;
 
 use bytes::Bytes;
+use copy_verdict::CopyVerdict;
 use kv::{Contended, KvError};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -53,6 +54,12 @@ pub trait SitePart: Send + Sync + 'static {
     /// Answers a call of [`SitePart::send`], on any machine of the standby. Its signature, pair, epoch and copy have been checked.
     async fn receive(&self, site: &SiteRecord, call: &str, body: Bytes)
     -> Result<Bytes, PartError>;
+
+    /// Examines what this standby has of the part beyond its records. `None` if the records are all: the metadata store
+    /// cannot lose one of them unnoticed.
+    async fn examine(&self) -> Result<Option<CopyExamination>, PartError> {
+        Ok(None)
+    }
 
     /// The things at this site that are never sent, such as open uploads. The work is bounded.
     async fn left_behind(&self) -> Result<Vec<Shortfall>, PartError>;
@@ -104,10 +111,23 @@ pub struct SendProgress {
     pub complete_at: Option<Duration>,
     /// The things that the standby lacks or refuses. Each step gives the whole list.
     pub missing: Vec<Shortfall>,
+    /// Whether the standby can read what it has; `None` as for [`SitePart::examine`], and before the first result.
+    pub verdict: Option<CopyVerdict>,
+    /// The things that the primary cannot read, and has not got back from the standby.
+    pub lost_at_primary: Vec<Shortfall>,
     /// Set during a copy or comparison of everything.
     pub copying: Option<CopyProgress>,
     /// Whether the next step should follow at once.
     pub has_more: bool,
+}
+
+/// A standby's examination of its own copy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CopyExamination {
+    /// Whether it can read all of it.
+    pub verdict: CopyVerdict,
+    /// The things that it cannot read, or has no result for.
+    pub missing: Vec<Shortfall>,
 }
 
 /// Things of one kind that a failover would not find.
@@ -157,6 +177,8 @@ pub struct Kept {
     pub account: AccountId,
     /// The reason why it was set aside.
     pub cause: KeptCause,
+    /// Its size in bytes, if that is counted.
+    pub size_bytes: Option<u64>,
     /// When it was set aside.
     pub kept_at: UnixMillis,
     /// When it is discarded; `None` if only an operator discards it.
@@ -169,8 +191,10 @@ pub struct Kept {
 pub enum KeptCause {
     /// The primary deleted it.
     Deleted,
-    /// It has changes that the primary lacks.
+    /// It has changes or bytes that the primary lacks.
     Unsent,
+    /// It has the versions that the primary has lately removed from a bucket, in case that bucket is deleted next.
+    Removed,
 }
 
 /// A part failed. The kind and the text reach the other site and operators, so the text has no secret.

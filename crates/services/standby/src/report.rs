@@ -5,11 +5,12 @@
 
 use std::time::Duration;
 
+use copy_verdict::CopyVerdict;
 use serde::{Deserialize, Serialize};
 use tenancy::site::SiteRole;
 
 use crate::answers::NO_MEMBER;
-use crate::part::{CopyProgress, Shortfall};
+use crate::part::{CopyExamination, CopyProgress, Shortfall};
 use crate::roles::SiteStanding;
 use crate::serials::Serials;
 
@@ -29,6 +30,9 @@ pub(crate) struct LossReport {
     /// The standby counts these, and the primary learns of them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) waiting_at_standby: Vec<Shortfall>,
+    /// Only a standby has this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) own_copy: Option<CopyExamination>,
     /// Whether the standby knows that its copy is whole. Until then it refuses a promotion, so the primary states no loss.
     pub(crate) is_known_to_standby: bool,
     /// The other site's last answer.
@@ -62,6 +66,12 @@ pub struct PartReport {
     pub loss_ms: Option<u64>,
     /// The things that the standby lacks or refuses.
     pub missing: Vec<Shortfall>,
+    /// See [`SendProgress::verdict`](crate::SendProgress::verdict). Release 0.4 reports none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verdict: Option<CopyVerdict>,
+    /// The things that the primary cannot read, and has not got back from the standby.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lost_at_primary: Vec<Shortfall>,
     /// Set during a copy of everything.
     pub copying: Option<CopyProgress>,
     /// The cause, if the last step failed.
@@ -112,7 +122,29 @@ impl LossReport {
         for age in losses.chain([&mut self.silent_ms, &mut self.age_ms]) {
             *age = age.saturating_add(by);
         }
+        let verdicts = self.parts.iter_mut().filter_map(|part| part.verdict.as_mut());
+        for verdict in verdicts.chain(self.own_copy.as_mut().map(|own| &mut own.verdict)) {
+            *verdict = verdict.aged(time);
+        }
         self
+    }
+
+    /// Whether the standby can read its copy, by the newest examination of either site.
+    pub(crate) fn verdict(&self) -> Option<CopyVerdict> {
+        let reported = self.parts.iter().filter_map(|part| part.verdict).reduce(CopyVerdict::and);
+        CopyVerdict::newer(self.own_copy.as_ref().map(|own| own.verdict), reported)
+    }
+
+    /// All that the standby should have, and lacks.
+    pub(crate) fn missing(&self) -> Vec<Shortfall> {
+        let mut missing = Vec::from_iter(self.parts.iter().flat_map(|it| it.missing.clone()));
+        let own = self.own_copy.as_ref().filter(|own| self.verdict() == Some(own.verdict));
+        for shortfall in own.iter().flat_map(|own| &own.missing) {
+            if !missing.contains(shortfall) {
+                missing.push(shortfall.clone());
+            }
+        }
+        missing
     }
 
     /// The age of the oldest change that the standby may lack.
@@ -120,9 +152,12 @@ impl LossReport {
         self.parts.iter().try_fold(0, |oldest, part| Some(part.loss_ms?.max(oldest)))
     }
 
-    /// The loss that operators see. A silent standby cannot confirm what it knows, and its copy is whole all the same.
+    /// The loss that operators see. It says that all older changes are safe, so it needs a readable copy. A silent standby
+    /// cannot confirm what it knows, and its copy is whole all the same.
     pub(crate) fn stated_loss_ms(&self) -> Option<u64> {
-        self.loss_ms().filter(|_| self.is_known_to_standby || self.line_error.is_some())
+        let is_readable = self.verdict().is_none_or(|verdict| verdict.is_readable());
+        let is_confirmed = self.is_known_to_standby || self.line_error.is_some();
+        self.loss_ms().filter(|_| is_readable && is_confirmed)
     }
 
     /// Whether the copy is whole, and the standby has yet to learn that.
@@ -141,6 +176,8 @@ impl LossReport {
         if is_newer || part.loss_ms.is_none() || part.missing.is_empty() {
             part.missing = news.missing;
         }
+        part.verdict = CopyVerdict::newer(news.verdict, part.verdict);
+        part.lost_at_primary = news.lost_at_primary;
         part.copying = news.copying;
         part.error = news.error;
     }
@@ -192,6 +229,7 @@ impl LossReport {
             SiteRole::Standby => self.waiting_at_standby = found,
             _ => self.left_behind = found,
         }
+        self.own_copy.take_if(|_| role != SiteRole::Standby);
     }
 
     pub(crate) fn forget_parts(&mut self) {
@@ -203,12 +241,16 @@ impl LossReport {
 
     /// Whether the two differ in more than the passing of time.
     pub(crate) fn differs_from(&self, other: &Self) -> bool {
-        self.timeless() != other.timeless()
+        let evidence = |report: &Self| report.verdict().map(|verdict| verdict.evidence());
+        self.timeless() != other.timeless() || evidence(self) != evidence(other)
     }
 
     fn timeless(&self) -> Self {
-        let mut report = Self { silent_ms: 0, age_ms: 0, ..self.clone() };
-        report.parts.iter_mut().for_each(|part| part.loss_ms = part.loss_ms.map(|_| 0));
+        let mut report = Self { silent_ms: 0, age_ms: 0, own_copy: None, ..self.clone() };
+        for part in &mut report.parts {
+            part.loss_ms = part.loss_ms.map(|_| 0);
+            part.verdict = None;
+        }
         report.other.iter_mut().for_each(|other| other.serials = Serials::default());
         report
     }
@@ -261,6 +303,21 @@ mod tests {
         assert_eq!(report.stated_loss_ms(), Some(5));
         report.note_silence(&primary, NO_MEMBER);
         assert_eq!(report.stated_loss_ms(), None);
+    }
+
+    #[test]
+    fn no_loss_is_stated_unless_the_newest_examination_has_found_the_copy_readable() {
+        let readable = CopyVerdict::of_blobs([]);
+        let mut report = LossReport::blank("p", 1, ["a"].into_iter());
+        report.is_known_to_standby = true;
+        report.absorb(PartReport { verdict: Some(readable), ..news("a", Some(5), 0) });
+        assert_eq!(report.stated_loss_ms(), Some(5));
+        let mut report = report.aged(Duration::from_millis(1));
+        report.own_copy = Some(CopyExamination::overdue());
+        assert_eq!((report.stated_loss_ms(), report.missing().len()), (None, 1));
+        let mut report = report.aged(Duration::from_millis(1));
+        report.absorb(PartReport { verdict: Some(readable), ..news("a", Some(4), 0) });
+        assert_eq!((report.stated_loss_ms(), report.missing().len()), (Some(4), 0));
     }
 
     #[test]

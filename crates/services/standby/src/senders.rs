@@ -55,6 +55,8 @@ struct SenderState {
     /// See [`SitePart::leaves_stale_data`].
     leaves_stale_data: bool,
     progress: SendProgress,
+    /// The time at which the verdict in `progress` had its age, on the monotonic clock.
+    judged_at: Duration,
     error: Option<String>,
 }
 
@@ -111,22 +113,26 @@ impl PartSenders {
         is_same
     }
 
-    /// Whether the standby has every change that was acknowledged until `moment`.
+    /// Whether the standby has every change that was acknowledged until `moment`, and can read it.
     pub(crate) fn are_complete_after(&self, moment: Duration) -> bool {
         self.calls.parts.iter().all(|part| {
             let part = part.lock();
-            part.progress.missing.is_empty() && part.progress.complete_at > Some(moment)
+            let SendProgress { complete_at, missing, verdict, .. } = &part.progress;
+            let is_readable = verdict.is_none_or(|verdict| verdict.is_readable());
+            is_readable && missing.is_empty() && *complete_at > Some(moment)
         })
     }
 
     /// The parts' progress, with ages at `now`.
     pub(crate) fn reports(&self, now: Duration) -> Vec<PartReport> {
         let report = |part: &Arc<Mutex<SenderState>>| {
-            let SenderState { name, progress, error, .. } = &*part.lock();
+            let SenderState { name, progress, judged_at, error, .. } = &*part.lock();
             PartReport {
                 name: (*name).to_owned(),
                 loss_ms: progress.complete_at.map(|at| millis(now.saturating_sub(at))),
                 missing: progress.missing.clone(),
+                verdict: progress.verdict.map(|it| it.aged(now.saturating_sub(*judged_at))),
+                lost_at_primary: progress.lost_at_primary.clone(),
                 copying: progress.copying.clone(),
                 error: error.clone(),
             }
@@ -161,7 +167,7 @@ async fn send(
         if outcome.is_ok() {
             error_pauses.reset();
         }
-        state.lock().note(outcome);
+        state.lock().note(outcome, site.monotonic());
         if pause.is_zero() {
             tokio::task::yield_now().await;
         } else {
@@ -176,13 +182,21 @@ impl SenderState {
             name: part.name(),
             leaves_stale_data: part.leaves_stale_data(),
             progress: SendProgress::default(),
+            judged_at: Duration::ZERO,
             error: None,
         }
     }
 
-    fn note(&mut self, outcome: Result<SendProgress, String>) {
+    fn note(&mut self, outcome: Result<SendProgress, String>, now: Duration) {
         match outcome {
-            Ok(SendProgress { complete_at, missing, copying, .. }) => {
+            Ok(SendProgress {
+                complete_at, missing, verdict, lost_at_primary, copying, ..
+            }) => {
+                if verdict.is_some() {
+                    self.progress.verdict = verdict;
+                    self.judged_at = now;
+                }
+                self.progress.lost_at_primary = bounded(lost_at_primary);
                 // The worker looks only once a second, so a step without a moment keeps the former one, with its exceptions.
                 let is_former_kept = complete_at.is_none() && self.progress.complete_at.is_some();
                 if !is_former_kept || !missing.is_empty() {

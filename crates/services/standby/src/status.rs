@@ -2,19 +2,22 @@
 
 use std::time::Duration;
 
+use copy_verdict::CopyVerdict;
 use futures::future::join_all;
 use tenancy::site::{SiteRecord, SiteRole};
 use types::units::TimeSpan;
 
 use crate::error::SiteError;
+use crate::examination::ExaminationEnd;
 use crate::line::{StandingAnswer, StandingQuestion};
-use crate::part::Shortfall;
+use crate::part::{CopyExamination, Shortfall};
 use crate::report::{LossReport, PairSide, PartReport, bounded};
 use crate::roles::SiteStanding;
 use crate::site::LocalSite;
 
 /// A status waits this long for the other site.
 const STATUS_WAIT: Duration = Duration::from_secs(2);
+const EXAMINATION_WAIT: Duration = Duration::from_secs(5);
 const LEFT_BEHIND_WAIT: Duration = Duration::from_secs(10);
 /// Silence counts as a problem after this time, so that a restart is none.
 const SILENT_MAX_MS: u64 = 15_000;
@@ -32,8 +35,12 @@ pub struct PairView {
     pub refuses_primary: bool,
     /// The other site's role, or the reason why that is unknown.
     pub other_role: Result<SiteRole, String>,
-    /// A failover would lose at most the changes of this time. `None` while the standby has no whole copy.
+    /// A failover would lose at most the changes of this time. `None` while the standby has no whole and readable copy.
     pub loss_ms: Option<u64>,
+    /// Whether the standby can read what it has; `None` before the first examination.
+    pub verdict: Option<CopyVerdict>,
+    /// The things that the standby should have, and lacks.
+    pub missing: Vec<Shortfall>,
     /// The progress of each part.
     pub parts: Vec<PartReport>,
     /// The things that the primary has and never sends.
@@ -75,6 +82,10 @@ impl LocalSite {
         let Some(pair) = self.read().await? else { return Ok(None) };
         let is_standby = pair.site.role == SiteRole::Standby;
         let unsent = self.count_unsent(pair.site.role).await;
+        let examination = match is_standby {
+            true => self.examine_copy(EXAMINATION_WAIT).await,
+            false => ExaminationEnd::InTime(None),
+        };
         let answer = match self.line(&pair.site) {
             Ok(line) => {
                 let answer = line.ask(StandingQuestion { has_news: false }, STATUS_WAIT).await;
@@ -97,6 +108,7 @@ impl LocalSite {
             Err(error) => report.note_silence(&pair.standing, &error.to_string()),
         }
         report.note_unsent(pair.site.role, unsent);
+        report.note_examination(examination);
         Ok(Some(view(pair.site, &pair.standing, report)))
     }
 
@@ -121,6 +133,18 @@ impl LocalSite {
     }
 }
 
+impl LossReport {
+    /// Takes this site's newest examination. The primary has more time for one, so a recent result of it can stand in.
+    pub(crate) fn note_examination(&mut self, end: ExaminationEnd) {
+        let is_recent = |it: CopyVerdict| it.age() < Duration::from_millis(REPORT_AGE_MAX_MS);
+        match end {
+            ExaminationEnd::InTime(found) => self.own_copy = found,
+            ExaminationEnd::Overdue if self.verdict().is_some_and(is_recent) => {}
+            ExaminationEnd::Overdue => self.own_copy = Some(CopyExamination::overdue()),
+        }
+    }
+}
+
 fn view(site: SiteRecord, own: &SiteStanding, mut report: LossReport) -> PairView {
     if own.role == SiteRole::Replaced {
         report.forget_parts();
@@ -134,6 +158,8 @@ fn view(site: SiteRecord, own: &SiteStanding, mut report: LossReport) -> PairVie
     problems.extend(rollback_problem(&site, own, &report));
     problems.extend(progress_problems(&site, own, &report));
     let loss_ms = report.stated_loss_ms();
+    let verdict = report.verdict();
+    let missing = report.missing();
     let LossReport { parts, left_behind, waiting_at_standby, .. } = report;
     let refuses_primary = own.state.refuses_primary;
     PairView {
@@ -141,6 +167,8 @@ fn view(site: SiteRecord, own: &SiteStanding, mut report: LossReport) -> PairVie
         refuses_primary,
         other_role,
         loss_ms,
+        verdict,
+        missing,
         parts,
         left_behind,
         waiting_at_standby,
@@ -194,8 +222,9 @@ fn role_problem(site: &SiteRecord, own: &SiteStanding, report: &LossReport) -> O
             "{url} takes writes too, until the older primary reaches the newer: stop its clients, and check the line"
         )),
         (SiteRole::Primary, None) if report.meets_stranger() => Some(format!(
-            "this site has no standby, because the cluster at {url} was emptied or has left the pair: correct the address \
-             with `undercroft site set`, or run `undercroft site remove` and add a new standby"
+            "this site has no standby, because the cluster at {url} was emptied or has left the pair: check that its drives \
+             are mounted, or correct the address with `undercroft site set`. Only if its data is gone, run \
+             `undercroft site remove`, which cannot be undone, and add a new standby"
         )),
         _ => None,
     }
@@ -240,9 +269,11 @@ fn progress_problems(site: &SiteRecord, own: &SiteStanding, report: &LossReport)
             "{url} has been silent for {} ({cause}): check the line, or run `undercroft site {remedy}` if that site is lost",
             TimeSpan::from_millis(report.silent_ms)
         ));
+        let own_copy = report.own_copy.as_ref();
+        problems.extend(own_copy.and_then(|own| own.missing.first()).map(lacking));
         return problems;
     }
-    for PartReport { name, loss_ms, missing, error, .. } in &report.parts {
+    for PartReport { name, loss_ms, missing, lost_at_primary, error, .. } in &report.parts {
         let behind = loss_ms.filter(|loss_ms| *loss_ms > LOSS_MAX_MS).map(TimeSpan::from_millis);
         match (behind, error) {
             (Some(behind), error) => problems.push(format!(
@@ -254,9 +285,16 @@ fn progress_problems(site: &SiteRecord, own: &SiteStanding, report: &LossReport)
             }
             (None, _) => {}
         }
-        if let Some(first) = missing.first() {
-            problems.push(format!("the standby lacks {first}; `undercroft site status` lists all"));
-        }
+        problems.extend(missing.first().map(lacking));
+        problems
+            .extend(lost_at_primary.first().map(|first| format!("the primary has lost {first}")));
+    }
+    if report.parts.iter().all(|part| part.missing.is_empty()) {
+        problems.extend(report.missing().first().map(lacking));
     }
     problems
+}
+
+fn lacking(first: &Shortfall) -> String {
+    format!("the standby lacks {first}; `undercroft site status` lists all")
 }

@@ -10,8 +10,9 @@ use tenancy::site::SiteRole;
 use tokio::task::JoinSet;
 use types::Revision;
 
+use crate::examination::ExaminationEnd;
 use crate::line::{ANSWER_WAIT, StandingAnswer, StandingQuestion};
-use crate::part::Shortfall;
+use crate::part::{CopyExamination, Shortfall};
 use crate::records::{self, PairReading};
 use crate::report::{LossReport, PartReport, bounded_text};
 use crate::roles::{LeaderFacts, SiteStanding};
@@ -32,6 +33,7 @@ const REPORT_SPACING: Duration = Duration::from_secs(2);
 const REPORT_SPACING_ALONE: Duration = Duration::from_secs(60);
 const EXPIRY_PAUSE: Duration = Duration::from_secs(1);
 const EXPIRY_PAUSE_AFTER_ERROR: Duration = Duration::from_secs(30);
+const EXAMINATION_WAIT: Duration = Duration::from_secs(5);
 const LEFT_BEHIND_LIFE: Duration = Duration::from_secs(60);
 
 /// Drives this site's role. One process of a site runs it.
@@ -62,6 +64,8 @@ struct UnsentCount {
     role: SiteRole,
     counted_at: Duration,
     found: Vec<Shortfall>,
+    /// A standby examines its copy at the same time.
+    own_copy: Option<CopyExamination>,
 }
 
 impl UnsentCount {
@@ -292,6 +296,12 @@ impl LeaderTenure {
             Err(cause) => report.note_silence(&pair.standing, &cause),
         }
         if let Some(count) = self.unsent.lock().clone().filter(|it| it.holds_in(pair.site.role)) {
+            let age = now.saturating_sub(count.counted_at);
+            let aged =
+                |own: CopyExamination| CopyExamination { verdict: own.verdict.aged(age), ..own };
+            // A status may have examined the copy since.
+            let all = count.own_copy.map(aged).into_iter().chain(report.own_copy.take());
+            report.own_copy = all.min_by_key(|own| own.verdict.age());
             report.note_unsent(count.role, count.found);
         }
         report.mode_error.clone_from(&self.mode_error);
@@ -364,7 +374,13 @@ async fn do_chores(site: LocalSite, term: LeaderTerm, unsent: Arc<Mutex<Option<U
             if !is_current {
                 let counted_at = site.monotonic();
                 let found = site.count_unsent(role).await;
-                *unsent.lock() = Some(UnsentCount { role, counted_at, found });
+                let mut own_copy = None;
+                if role == SiteRole::Standby
+                    && let ExaminationEnd::InTime(found) = site.examine_copy(EXAMINATION_WAIT).await
+                {
+                    own_copy = found;
+                }
+                *unsent.lock() = Some(UnsentCount { role, counted_at, found, own_copy });
             }
             for part in &site.config.parts {
                 if let Err(error) = part.expire_kept(&pair.site).await {

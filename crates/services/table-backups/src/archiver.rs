@@ -85,6 +85,7 @@ impl LogArchiver {
         if now >= self.expires_at {
             self.backups.expire().await?;
             self.expires_at = now + EXPIRY_INTERVAL;
+            self.backups.examine_backups().await?;
         }
         self.rests.retain(|_, until| *until > now);
         for (logged, read) in control::read_all::<LoggedTable>(&*self.backups.kv, TABLE_LOG).await?

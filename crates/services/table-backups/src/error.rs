@@ -18,6 +18,13 @@ pub(crate) const INTERNAL_ERROR: &str = "InternalServerError";
 /// The code of an import that met a row that is no item.
 pub(crate) const INVALID_ITEM: &str = "ItemValidationError";
 
+/// Why a backup is not available, or cannot be restored.
+pub const LOST_FILES: &str = "The drives have lost files of this backup. It returns if the operator adds a drive that has them. \
+                              Otherwise delete it.";
+/// Why a table with point-in-time recovery is not deleted.
+pub(crate) const NO_ROOM_FOR_LAST_BACKUP: &str = "The drives have no room for the table's last backup. To delete it without one, \
+                                                  turn its point-in-time recovery off first";
+
 /// A request was refused, or a step has failed.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
@@ -82,6 +89,10 @@ impl BackupError {
             Some((code, cause)) => Self::Failed(code, format!("{key}: {cause}")),
             None => self,
         }
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        matches!(self, Self::Objects(failure) if failure.kind() == ErrorKind::Full)
     }
 
     /// The code and the cause, unless a later attempt may succeed.

@@ -34,6 +34,8 @@ pub struct KeptBackup {
     pub id: String,
     /// Its name.
     pub name: String,
+    /// The size of its items.
+    pub size_bytes: u64,
     /// When it was set aside.
     pub kept_at_ms: UnixMillis,
     /// Set for the backup that the deletion of a table has left.
@@ -51,6 +53,7 @@ impl KeptBackup {
             account: transfer.table.owner,
             id: transfer.id.clone(),
             name: name.clone(),
+            size_bytes: transfer.bytes,
             kept_at_ms: transfer.kept_at_ms.filter(|_| is_complete)?,
             expires_at_ms: *expires_at_ms,
         })

@@ -17,6 +17,7 @@ mod import;
 mod job;
 mod json_rows;
 mod kept;
+mod losses;
 mod manifest;
 mod requests;
 mod segment;
@@ -37,7 +38,7 @@ use tables::Item;
 use tenancy::Gate;
 
 pub use archiver::{LogArchiver, LoggedTable};
-pub use error::BackupError;
+pub use error::{BackupError, LOST_FILES};
 pub use kept::{KeptBackup, KeptBackups};
 pub use requests::{ExportOrder, ImportOrder, RestoreSource, RestoreTarget};
 pub use transfer::{

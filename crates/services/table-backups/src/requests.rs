@@ -13,12 +13,14 @@ use tenancy::action::{
 };
 use tenancy::metering::Growth;
 use tenancy::{Author, Authorized, BucketRef, TableRef};
-use types::{AccountId, Revision, UnixMillis};
+use types::{AccountId, Revision, UnixMillis, limits};
 
 use crate::TableBackups;
 use crate::archiver::LoggedTable;
 use crate::cut::CutReader;
-use crate::error::{BackupError, INVALID_ITEM};
+use crate::error::{
+    BackupError, DATA_CORRUPTED, INTERNAL_ERROR, INVALID_ITEM, LOST_FILES, NO_ROOM_FOR_LAST_BACKUP,
+};
 use crate::transfer::{
     BucketFolder, ExportEncryption, FilePosition, ImportFormat, Transfer, TransferKind,
     TransferStage, TransferStatus,
@@ -187,7 +189,7 @@ impl TableBackups {
     }
 
     /// Closes a table that has point-in-time recovery. It is deleted once a backup of it is complete. No quota and no
-    /// limit of transfers refuses that.
+    /// limit of transfers refuses that, but full drives do.
     ///
     /// # Errors
     /// [`BackupError`].
@@ -207,12 +209,20 @@ impl TableBackups {
         term_ms: Option<u64>,
     ) -> Result<(Transfer, Description), BackupError> {
         let (id, cut, now) = self.new_ids();
+        // A smaller file lies in the metadata.
+        let least_blob = limits::INLINE_MAX_BYTES as u64 + 1;
+        let are_drives_full =
+            A::PHASE.is_some() && self.objects.shortage(least_blob).await.is_some();
         self.begin_copy(proof, cut, &|table, described| {
             let settings = &described.table.settings;
             match A::PHASE {
                 Some(_) if settings.is_protected => return Err(DeleteError::Protected.into()),
                 Some(_) if settings.log.as_ref().is_some_and(|log| !log.cuts.is_empty()) => {
                     return Err(DeleteError::InUse.into());
+                }
+                Some(_) if are_drives_full && described.bytes >= least_blob => {
+                    let message = format!("{NO_ROOM_FOR_LAST_BACKUP}. The table was kept.");
+                    return Err(BackupError::Failed(INTERNAL_ERROR, message));
                 }
                 Some(_) => {}
                 None => self.tables.check_room(table.owner, copy_growth(described, None))?,
@@ -281,6 +291,9 @@ impl TableBackups {
                     return Err(found
                         .ended_at_ms
                         .map_or(BackupError::InUse, |_| BackupError::NotFound));
+                }
+                if found.is_lost {
+                    return Err(BackupError::Failed(DATA_CORRUPTED, LOST_FILES.to_owned()));
                 }
                 let bytes = found.table_bytes.unwrap_or(UNKNOWN_BYTES);
                 self.tables.check_room(found.table.owner, Growth { bytes, objects: 0 })?;

@@ -5,7 +5,7 @@ use kv::{Batch, Write};
 use tables::{Item, codec};
 use types::{AccountId, Revision, UnixMillis};
 
-use crate::error::BackupError;
+use crate::error::{BackupError, INTERNAL_ERROR, NO_ROOM_FOR_LAST_BACKUP};
 use crate::transfer::{Transfer, TransferFailure, TransferKind, TransferStage, TransferStatus};
 use crate::{TableBackups, segment};
 
@@ -56,6 +56,10 @@ impl TableBackups {
             new = old.clone();
             match error.permanent() {
                 Some((code, cause)) => new.fail(code, &cause, at_ms),
+                // A closed table serves nobody, holds its room, and holds up a switchover.
+                None if old.is_last_backup() && error.is_full() && old.failure.is_some() => {
+                    new.fail(INTERNAL_ERROR, NO_ROOM_FOR_LAST_BACKUP, at_ms);
+                }
                 None => {
                     let code = "Retrying".to_owned();
                     new.failure = Some(TransferFailure { code, message: error.to_string(), at_ms });

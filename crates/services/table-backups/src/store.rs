@@ -6,15 +6,17 @@ use kv::Batch;
 use kv::control::{self, FORMAT_VERSION, TABLE_STORE};
 use objects::{
     BucketSetup, CreateBucketError, DeleteBucketError, EncryptionRequest, EtagCondition, Failure,
-    GetError, GetRequest, ListRequest, PutError, PutRequest,
+    GetError, GetRequest, ListRequest, LostVersion, PutError, PutRequest,
 };
 use serde::{Deserialize, Serialize};
 use tenancy::InternalBucket;
-use tenancy::action::{DeleteObject, GetObject, PutObject};
+use tenancy::action::{DeleteObject, GetObject, ListBucket, PutObject};
 use types::{AccountId, BucketName, ObjectKey};
 
 use crate::TableBackups;
 use crate::error::BackupError;
+
+const FILE: &str = "a file of the backup or the log";
 
 /// Whether a quota may refuse a file. The file counts as usage either way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,11 +117,37 @@ impl FileStore<'_> {
         }
     }
 
+    /// Reads a file. The error is permanent if its drives have lost it.
     pub(crate) async fn read(&self, name: &str) -> Result<Bytes, BackupError> {
+        let error = match self.try_read(name).await {
+            Err(error) if error.permanent().is_none() => error,
+            read => return read,
+        };
+        let files = self.unreadable_files().await?;
+        let is_lost = files.iter().any(|file| file.key == name && file.loss.verdict.is_lost());
+        Err(if is_lost { BackupError::damaged(FILE) } else { error })
+    }
+
+    /// The files that are lost, or whose drives are away.
+    pub(crate) async fn unreadable_files(&self) -> Result<Vec<LostVersion>, BackupError> {
+        let bucket = self.bucket.bucket::<ListBucket>().resource().id;
+        let mut files = Vec::new();
+        let mut from = None;
+        loop {
+            let page = self.objects.lost_versions(Some(bucket), from.as_deref()).await?;
+            files.extend(page.versions);
+            from = page.next;
+            if from.is_none() {
+                return Ok(files);
+            }
+        }
+    }
+
+    async fn try_read(&self, name: &str) -> Result<Bytes, BackupError> {
         let proof = self.bucket.object::<GetObject>(object_key(name)?);
         let found = match Box::pin(self.objects.get_object(proof, GetRequest::default())).await {
             Err(GetError::NoSuchKey) => {
-                return Err(BackupError::damaged("a file of the backup or the log"));
+                return Err(BackupError::damaged(FILE));
             }
             found => found?,
         };

@@ -49,6 +49,9 @@ pub struct Transfer {
     /// Format 4: the time at which a standby hid it from clients, because its tenant was deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) kept_at_ms: Option<UnixMillis>,
+    /// Whether the drives had lost a file of this backup when they were last asked. Release 0.4 ignores it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_lost: bool,
     pub(crate) stage: TransferStage,
     /// The number of its files.
     pub(crate) files: u64,
@@ -216,6 +219,7 @@ impl Transfer {
             table_bytes: None,
             encryption: ExportEncryption::default(),
             kept_at_ms: None,
+            is_lost: false,
             stage,
             files: 0,
         }
@@ -254,11 +258,13 @@ impl Transfer {
         }
     }
 
+    /// Whether it is the backup that the deletion of a table awaits, or has left.
+    pub(crate) fn is_last_backup(&self) -> bool {
+        matches!(self.kind, TransferKind::Backup { expires_at_ms: Some(_), .. })
+    }
+
     pub(crate) fn quota_rule(&self) -> QuotaRule {
-        match self.kind {
-            TransferKind::Backup { expires_at_ms: Some(_), .. } => QuotaRule::Waived,
-            _ => QuotaRule::Enforced,
-        }
+        if self.is_last_backup() { QuotaRule::Waived } else { QuotaRule::Enforced }
     }
 
     pub(crate) fn is_deleted(&self) -> bool {

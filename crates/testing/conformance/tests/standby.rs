@@ -87,3 +87,15 @@ fn a_switchover_waits_until_the_bytes_of_lost_drives_are_back() {
     soak::needs!(Python);
     conformance::run_model("suites.standby.lost_drives", &[]);
 }
+
+#[test]
+fn a_pair_upgrades_one_site_at_a_time_in_either_order() {
+    soak::needs!(Python);
+    conformance::run_model("suites.standby.upgrade", &[]);
+}
+
+#[test]
+fn what_clients_hold_survives_a_restore_and_a_change_of_roles_or_is_refused() {
+    soak::needs!(Python);
+    conformance::run_model("suites.standby.held_values", &[]);
+}

@@ -34,3 +34,13 @@ fn minio_garage_and_seaweedfs_get_each_object() {
     pass(script("feeds/peers_suite.py", &site.server, &site.scratch).env("UC_FREE_PORTS", &port));
     site.finish();
 }
+
+#[test]
+fn no_change_at_either_end_weakens_a_replica_on_minio() {
+    soak::needs!(Python, Program("minio"));
+    let site = Site::start();
+    let port = servers::free_port().to_string();
+    let suite = script("feeds/locks_suite.py", &site.server, &site.scratch);
+    pass(suite.env("UC_FREE_PORTS", &port).env("UC_SEED", &soak::seed().to_string()));
+    site.finish();
+}

@@ -190,6 +190,9 @@ spec:
         {{- range $drives }}
         - {name: {{ . }}, mountPath: /{{ . }}}
         {{- end }}
+        {{- if not $isGateway }}
+        - {name: tmp, mountPath: /tmp}
+        {{- end }}
         {{- if $tls }}
         - {name: tls, mountPath: /tls, readOnly: true}
         {{- end }}
@@ -199,12 +202,15 @@ spec:
         {{- with $values.extraVolumeMounts }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
-  {{- if or $isGateway $tls $setup $values.extraVolumes }}
   volumes:
     {{- if $isGateway }}
     # In memory, so that the gateway's copy of the keyring is not stored on the host.
     - name: data
       emptyDir: {medium: Memory, sizeLimit: 64Mi}
+    {{- else }}
+    # On disk, because a restore decrypts its backup there.
+    - name: tmp
+      emptyDir: {}
     {{- end }}
     {{- if $tls }}
     - name: tls
@@ -230,5 +236,4 @@ spec:
     {{- with $values.extraVolumes }}
     {{- toYaml . | nindent 4 }}
     {{- end }}
-  {{- end }}
 {{- end -}}

@@ -223,7 +223,7 @@ pub(crate) async fn report(
         let pieces = Vec::from_iter(pieces.map(|piece| format!("{}-{}", piece.start, piece.end)));
         headers.push((STATE, ReplicaState::Lost.as_str().to_owned()));
         headers.push((ReplicaState::LOST_HEADER, pieces.join(",")));
-    } else if report.loss.is_offline {
+    } else if !report.loss.verdict.is_readable() {
         headers.push((STATE, ReplicaState::Offline.as_str().to_owned()));
     }
     Ok(headers)

@@ -10,8 +10,8 @@ use anyhow::{Context as _, bail};
 use clap::Args;
 use control::StorePlace;
 use control::metadata::{
-    self, Drill, KeyringSources, Keyrings, LaterVersions, MissingVersion, RecoveryNote,
-    RecoveryPlan, RecoveryStatus,
+    self, DoubtfulVersions, Drill, KeyringSources, Keyrings, LaterVersions, MissingVersion,
+    RecoveryNote, RecoveryPlan, RecoveryStatus, RehearsalDepth,
 };
 use host::places::Mode;
 use outbound::{OutboundClient, OutboundOptions};
@@ -50,6 +50,14 @@ pub struct RecoverArgs {
     /// Old drive for the drill to read; repeat it for each drive.
     #[arg(long = "old-drive", value_name = "DIR", requires = "drill")]
     old_drives: Vec<PathBuf>,
+    /// Read only the headers and the last bytes of the objects at replication targets.
+    ///
+    /// Without it the drill downloads and verifies all that a recovery would.
+    #[arg(long, requires = "drill")]
+    sample: bool,
+    /// Do without the versions that only a target has, and that this site may have deleted.
+    #[arg(long, conflicts_with = "no_fetch")]
+    skip_doubtful: bool,
     /// Do not fetch the versions from after the backup.
     ///
     /// The command then does not wait for the replication targets. Lost bytes are still refilled in the background.
@@ -198,7 +206,15 @@ impl RecoverArgs {
     }
 
     fn later_versions(&self) -> LaterVersions {
-        if self.no_fetch { LaterVersions::Leave } else { LaterVersions::Fetch }
+        if self.no_fetch {
+            LaterVersions::Leave
+        } else {
+            LaterVersions::Fetch(self.doubtful_versions())
+        }
+    }
+
+    fn doubtful_versions(&self) -> DoubtfulVersions {
+        if self.skip_doubtful { DoubtfulVersions::Skip } else { DoubtfulVersions::Report }
     }
 
     async fn rehearse(&self, backup: &Path, spare: &Path) -> anyhow::Result<bool> {
@@ -214,6 +230,8 @@ impl RecoverArgs {
             file: fetched.path(),
             spare: store.path(),
             old_drives: &self.old_drives,
+            depth: if self.sample { RehearsalDepth::Sample } else { RehearsalDepth::Whole },
+            doubtful: self.doubtful_versions(),
             outbound: OutboundClient::new(&self.outbound, &*disk, runtime.clock.clone())?,
             disk,
             runtime,

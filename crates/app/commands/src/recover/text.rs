@@ -5,7 +5,8 @@ use std::path::Path;
 
 use control::StorePlace;
 use control::metadata::{
-    DrillReport, Founded, LaterVersions, Recovered, RecoveryNote, RecoveryStatus, RootKeys,
+    DrillReport, Founded, LaterVersions, OtherSiteOfPair, Recovered, RecoveryNote, RecoveryStatus,
+    RootKeys,
 };
 use control::words::counted;
 
@@ -15,6 +16,9 @@ use crate::store::StoreArgs;
 /// Always printed, because nothing in a backup tells whether a target was added after it.
 const LATER_TARGETS: &str =
     "A backup knows only the replication targets that existed when it was made.";
+
+const DELETED_SINCE: &str = "A version that a client deleted after the backup is among them, and hides the older versions of \
+                             its key. The cluster stays unhealthy until you delete such versions again.";
 
 /// The result of the first half, and the steps up to the second.
 pub(super) fn founded(founded: &Founded, store: &StoreArgs, keyring: Option<&Path>) -> String {
@@ -81,7 +85,7 @@ pub(super) fn before_finishing(status: &RecoveryStatus, later: LaterVersions) ->
         lines.push("It sends data to these targets:".to_owned());
         lines.extend(status.targets.iter().map(|target| format!("  {target}")));
     }
-    if later == LaterVersions::Fetch {
+    if later != LaterVersions::Leave {
         lines.push(
             "Versions that replication targets got after the backup come back too. --no-fetch leaves them out."
                 .to_owned(),
@@ -127,6 +131,17 @@ impl Render for Recovered {
                 self.missing_bytes
             )?,
         }
+        if self.missing_versions > 0 {
+            writeln!(out, "{DELETED_SINCE}")?;
+            if let Some(other) = &self.other_site {
+                writeln!(
+                    out,
+                    "The other site, {}, may have them, and sends them by itself. `undercroft site status` says why it has \
+                     not.",
+                    printable(&other.url)
+                )?;
+            }
+        }
         writeln!(
             out,
             "{LATER_TARGETS} If you added one later, repeat its `undercroft replicate add` with the same address, and run \
@@ -139,13 +154,32 @@ impl Render for Recovered {
                  Go on only if you accept the loss."
             )?;
         }
-        out.write_str(
-            "Next:\n  1. Repeat the changes of access since the backup: revoked keys, users and policies are valid again, \
-             and disabled KMS keys are enabled.\n  2. Let clients in, and follow `undercroft status` until it says \
-             healthy.\n  3. Once you expect no further old drive, run `undercroft meta reconcile`. Until then, no space \
-             is freed.\n",
-        )
+        out.write_str(&last_steps(self.other_site.as_ref()))
     }
+}
+
+fn last_steps(other_site: Option<&OtherSiteOfPair>) -> String {
+    const ACCESS: &str = "Repeat the changes of access since the backup: revoked keys, users and policies are valid again, \
+                          and disabled KMS keys are enabled.";
+    const CLIENTS: &str = "Let clients in, and follow `undercroft status` until it says healthy.";
+    const RECONCILE: &str = "Once you expect no further old drive, run `undercroft meta reconcile`. Until then, no space is \
+                             freed.";
+    let of_pair = other_site.map(|other| match other.is_primary {
+        true => format!(
+            "This site is not the primary, so it refuses writes. Follow `undercroft site status` until it has caught up \
+             with {}. If that site is lost too, run `undercroft site promote` here, and go on with step 2. Otherwise go on \
+             with step 4.",
+            printable(&other.url)
+        ),
+        false => format!(
+            "The standby {} has newer data, and refuses this site. There, run `undercroft site promote` to go on with that \
+             data, or `undercroft site rejoin` to accept this site's. If it is lost, run `undercroft site remove` here.",
+            printable(&other.url)
+        ),
+    });
+    let steps = of_pair.as_deref().into_iter().chain([ACCESS, CLIENTS, RECONCILE]);
+    let lines = steps.enumerate().map(|(index, step)| format!("  {}. {step}\n", index + 1));
+    format!("Next:\n{}", lines.collect::<String>())
 }
 
 impl Render for DrillReport {
@@ -197,6 +231,21 @@ impl Render for DrillReport {
                 versions(count),
                 self.missing_bytes
             )?,
+        }
+        if self.is_sample {
+            writeln!(
+                out,
+                "Only samples of the targets' bytes were read, so damage there may have gone unseen."
+            )?;
+        }
+        if let Some(other) = &self.other_site {
+            let role = if other.is_primary { "primary" } else { "standby" };
+            writeln!(
+                out,
+                "This site was paired, and its {role} {} sends back the bytes that it has. This drill has not asked it: \
+                 `undercroft site status` tells whether the standby can be read.",
+                printable(&other.url)
+            )?;
         }
         writeln!(
             out,

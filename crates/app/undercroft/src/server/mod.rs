@@ -10,6 +10,7 @@ mod expiry;
 mod files;
 mod greeting;
 mod health;
+mod lost_quorum;
 mod peers;
 mod records;
 mod services;
@@ -17,6 +18,7 @@ mod serving;
 mod shutdown;
 mod site;
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
 use anyhow::{Context, bail};
@@ -43,6 +45,7 @@ use tokio::task::AbortHandle;
 
 use self::engine::serve;
 use self::expiry::ExpiringCredentials;
+use self::lost_quorum::{QuorumLost, name_lost_quorum};
 use self::shutdown::CutOff;
 use crate::auditing::Auditing;
 use crate::config::{Purpose, ServerConfig};
@@ -74,7 +77,10 @@ pub(crate) async fn run(
         Some(superseded) = superseded => Err(superseded.into()),
     };
     let needs_restart = |cause: &anyhow::Error| {
-        cause.is::<CutOff>() || cause.is::<Superseded>() || cause.is::<ReplicaAppeared>()
+        cause.is::<CutOff>()
+            || cause.is::<Superseded>()
+            || cause.is::<ReplicaAppeared>()
+            || cause.is::<QuorumLost>()
     };
     served.map_err(|cause| match needs_restart(&cause) {
         true => SelfRestart { cause, drives: places.get().map(|it| it.paths()) }.into(),
@@ -142,9 +148,13 @@ async fn run_machine(
         guard: guard.as_ref(),
         auditing: &auditing,
         expiring: &expiring,
+        has_served: &AtomicBool::new(false),
     };
     let traces = traces.map(|traces| export(traces, &cluster));
-    let served = Box::pin(serve(&mut config, &start, &*disk, early)).await;
+    let served = match Box::pin(serve(&mut config, &start, &*disk, early)).await {
+        Err(error) => Err(name_lost_quorum(error, &start).await),
+        served => served,
+    };
     auditing.close().await;
     if let Some(traces) = traces {
         traces.finish().await;
@@ -254,6 +264,8 @@ struct Start<'a> {
     guard: Option<&'a AbortHandle>,
     auditing: &'a Auditing,
     expiring: &'a ExpiringCredentials,
+    /// Set when the listeners begin to answer.
+    has_served: &'a AtomicBool,
 }
 
 impl Start<'_> {

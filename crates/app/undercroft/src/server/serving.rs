@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use anyhow::Context;
 use api_admin::AdminFace;
@@ -226,6 +227,7 @@ async fn serve_clients(
     let (clients, admin) = listeners.serve(config, faces, &stopped);
     let signals = Signals::listen().context(NO_SIGNALS)?;
     start.guard.inspect(|guard| guard.abort());
+    start.has_served.store(true, Ordering::Relaxed);
     announce(config, start.service, banner);
     let served = tokio::select! {
         served = until_asked(signals, engine.fenced(), clients, admin, stop, start) => served,

@@ -24,10 +24,11 @@ pub(crate) enum Counterpart {
 }
 
 /// A difference that only a new copy can mend.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Mismatch {
     Content,
-    Metadata,
+    /// With the name of the first header that differs.
+    Metadata(String),
     /// A delete marker has taken the place of the bytes, as under suspended versioning.
     Deleted,
     /// Other bytes under the original's size, date and ETag. No ordinary write has this effect.
@@ -81,16 +82,16 @@ impl Replacement {
     }
 
     pub(crate) fn difference(&self) -> String {
-        let difference = match self.mismatch {
-            Mismatch::Content => "its size, ETag, date or bytes differ",
+        let difference = match &self.mismatch {
+            Mismatch::Content => "its size, ETag, date or bytes differ".to_owned(),
             Mismatch::Deleted => return "the source has deleted it".to_owned(),
-            Mismatch::Metadata => "its metadata differs",
-            Mismatch::WrongBytes => "its bytes differ",
+            Mismatch::Metadata(header) => format!("its metadata differs in `{header}`"),
+            Mismatch::WrongBytes => "its bytes differ".to_owned(),
         };
         if self.harm() == Harm::Loss && self.counterpart != Counterpart::SameId {
             format!("{difference}, and the target's object is newer")
         } else {
-            difference.to_owned()
+            difference
         }
     }
 }

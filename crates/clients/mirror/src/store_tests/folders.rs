@@ -135,3 +135,23 @@ async fn a_broken_link_on_a_drive_is_a_bucket_that_cannot_be_listed() {
     outcome.assert(1, "cannot be listed");
     assert!(!outcome.text.contains("stray"), "{}", outcome.text);
 }
+
+#[tokio::test]
+async fn no_key_makes_the_directory_look_like_a_drive() {
+    for keys in [
+        &["site/meta/keyring.json"][..],
+        &[".undercroft"],
+        &["x/.minio.sys/format.json"],
+        &["x/drive.json", "x/segments/0"],
+    ] {
+        let dir = files(&[]);
+        let mut objects = Vec::from_iter(keys.iter().map(|key| object(key, "1")));
+        for later in ["y", "z"] {
+            objects.push(object(later, "2"));
+            let source = MockServer::new(S3, &objects);
+            let outcome = mirror(source.place(), folder(dir.path()), DELETE).await;
+            assert!(outcome.code != 0 && outcome.text.contains("look like"), "{}", outcome.text);
+            assert!(dir.path().join(later).exists(), "{keys:?}: {}", outcome.text);
+        }
+    }
+}

@@ -160,3 +160,33 @@ async fn seaweeds_second_page_is_in_doubt_and_its_folder_markers_arrive() {
     mirror(source.place(), target.place(), PLAIN).await.assert(3, "skips keys");
     assert_eq!(target.contents(), source.contents());
 }
+
+#[tokio::test]
+async fn an_empty_listing_of_minio_below_a_prefix_permits_no_overwrite() {
+    let source = MockServer::new(S3, &[object("logs/a", "old")]);
+    let target =
+        MockServer::new(Minio, &[MockVersion { id: "null".to_owned(), ..newer("logs/a", "new") }]);
+    target.habit(|request, bucket| {
+        let mut hiding = bucket.clone();
+        hiding.versions.clear();
+        request.has("prefix").then(|| hiding.answer(request))
+    });
+    let outcome =
+        mirror(source.place_at("bucket/logs"), target.place_at("bucket/logs"), PLAIN).await;
+    assert!(outcome.code != 0 && outcome.text.contains("does not list it"), "{}", outcome.text);
+    assert_eq!(target.contents(), ["logs/a=new"]);
+}
+
+#[tokio::test]
+async fn a_header_that_the_target_drops_is_named_and_blamed_on_no_writer() {
+    let source = MockServer::new(S3, &[object("a", "1").with("x-amz-meta-lost", "3")]);
+    let target = MockServer::new(S3, &[]);
+    target.habit(|request, bucket| {
+        let reply = bucket.answer(request);
+        bucket.versions.iter_mut().for_each(|it| drop(it.headers.remove("x-amz-meta-lost")));
+        Some(reply)
+    });
+    let outcome = mirror(source.place(), target.place(), PLAIN).await;
+    assert!(outcome.code != 0 && outcome.text.contains("`x-amz-meta-lost`"), "{}", outcome.text);
+    assert!(!outcome.text.contains("still being written"), "{}", outcome.text);
+}

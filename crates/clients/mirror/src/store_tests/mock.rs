@@ -247,7 +247,7 @@ impl MockServer {
         MirrorPlace::Server(ServerPlace {
             endpoint: Endpoint::parse("127.0.0.1", port, false).unwrap(),
             path: path.to_owned(),
-            credentials: Credentials::anonymous(),
+            key: Credentials::anonymous().into(),
             kind: Some(self.kind),
             region: None,
         })

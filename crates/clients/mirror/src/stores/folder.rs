@@ -39,6 +39,8 @@ pub(crate) struct FolderStore {
     mounts: Mutex<BTreeSet<PathBuf>>,
     /// Keeps the removal of emptied folders from taking one that was just made for a file.
     pruning: RwLock<()>,
+    /// See [`Self::create_harmless`].
+    naming: Mutex<()>,
 }
 
 /// The identity of a folder, whatever its path.
@@ -93,6 +95,7 @@ fn fault(error: io::Error) -> MirrorFault {
         ErrorKind::NotFound | ErrorKind::UnexpectedEof => {
             (FaultKind::Gone, "the file has changed".to_owned())
         }
+        ErrorKind::InvalidInput => (FaultKind::Impossible, error.to_string()),
         ErrorKind::InvalidFilename => {
             (FaultKind::Impossible, "a part of the key is too long for a file's name".to_owned())
         }
@@ -137,6 +140,7 @@ impl FolderStore {
             opened,
             mounts: Mutex::default(),
             pruning: RwLock::default(),
+            naming: Mutex::default(),
         }
     }
 
@@ -256,13 +260,31 @@ impl FolderStore {
         Ok(names.fold(self.root.clone(), |path, name| path.join(name)))
     }
 
+    /// Runs `create`, unless `path` would make a later run take a folder for a drive, and refuse to copy anything.
+    fn create_harmless(&self, path: &Path, create: impl Fn() -> io::Result<()>) -> io::Result<()> {
+        let has_sibling = |name| path.with_file_name(name).exists();
+        // Two names mark a drive together, so they take turns.
+        let _turn = (path.ends_with("drive.json") || path.ends_with("segments"))
+            .then(|| self.naming.lock());
+        let marks_drive = path.ends_with(SYSTEM_FOLDER)
+            || path.ends_with("meta/keyring.json")
+            || path == self.root.join(".undercroft")
+            || (path.ends_with("drive.json") && has_sibling("segments"))
+            || (path.ends_with("segments") && has_sibling("drive.json"));
+        if marks_drive {
+            let cause = "its name would make the directory look like a server's drive";
+            return Err(io::Error::new(ErrorKind::InvalidInput, cause));
+        }
+        create()
+    }
+
     /// Makes a folder below the directory. It follows no link, which could lead out.
     fn make_folder(&self, path: &Path) -> io::Result<()> {
         let Some(parent) = path.parent().filter(|_| path != self.root) else {
             return fs::create_dir_all(path);
         };
         self.make_folder(parent)?;
-        match fs::create_dir(path) {
+        match self.create_harmless(path, || fs::create_dir(path)) {
             Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
             Err(_) if is_drive(path) => Err(io::Error::other("a server's drive is in the way")),
             _ => fs::symlink_metadata(path)?
@@ -310,7 +332,7 @@ impl FolderStore {
                     let _alone = self.pruning.write();
                     remove_empty(&path)?;
                 }
-                fs::rename(&unfinished, &path)
+                self.create_harmless(&path, || fs::rename(&unfinished, &path))
             })
             .map_err(fault)
         };

@@ -19,7 +19,7 @@ use minio_drives::{FoundVersion, OpenError, SYSTEM_FOLDER};
 use minio_forms::identities::IdentityExport;
 use outbound::{Endpoint, OutboundClient};
 use runtime::Clock;
-use s3_client::{Credentials, Observed};
+use s3_client::{ClientKey, Credentials, Observed};
 use tokio::sync::mpsc;
 
 use self::drives::DriveStore;
@@ -50,7 +50,7 @@ pub struct ServerPlace {
     /// Empty, `BUCKET` or `BUCKET/PREFIX`.
     pub path: String,
     /// The key that signs.
-    pub credentials: Credentials,
+    pub key: ClientKey,
     /// Its kind, if a proxy hides that.
     pub kind: Option<StoreKind>,
     /// The region to sign for until the server names another.

@@ -138,7 +138,8 @@ impl ServerStore {
         client: &OutboundClient,
         clock: &Arc<dyn Clock>,
     ) -> MirrorResult<Self> {
-        let ServerPlace { endpoint, path, credentials, kind, region } = place;
+        let ServerPlace { endpoint, path, key, kind, region } = place;
+        let credentials = key.credentials.clone();
         let origin = endpoint.origin();
         let live = Box::pin(get_liveness(client, &**clock, &origin, side)).await?;
         let has_health_routes = is_live(&live);
@@ -159,7 +160,7 @@ impl ServerStore {
             client.clone(),
             clock.clone(),
             (endpoint, ""),
-            credentials.clone(),
+            key,
             region.as_deref().unwrap_or(DEFAULT_REGION),
         );
         let store = Self {

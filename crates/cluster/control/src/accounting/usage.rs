@@ -58,7 +58,8 @@ impl Operation for GetUsage {
                 (Err(error), Err(_)) => return Err(error.into()),
             },
         };
-        let report = Box::pin(control.usage.report(&self.query, tenant)).await?;
+        let mut report = Box::pin(control.usage.report(&self.query, tenant)).await?;
+        report.notes.extend(kept_note(control, tenant).await);
         match unknown {
             Some(error) if report.rows.len() + report.omitted_rows == 0 => Err(error.into()),
             _ => Ok(report),
@@ -111,4 +112,20 @@ impl MachineProbe for ServerProbe {
 
 fn process_cpu_ms() -> u64 {
     runtime::off_the_runtime(|| host::processor::used_ms(&RealDisk)).unwrap_or(0)
+}
+
+/// What this site has set aside takes space, but counts for no quota or bill, and so has no row.
+async fn kept_note(control: &Control, tenant: Option<AccountId>) -> Option<String> {
+    let mut kept = match control.site.kept().await {
+        Ok(kept) => kept,
+        Err(error) => return Some(format!("What this site has set aside is unknown: {error}.")),
+    };
+    kept.retain(|kept| tenant.is_none_or(|tenant| kept.account == tenant));
+    let size = types::units::ByteSize(kept.iter().filter_map(|kept| kept.size_bytes).sum());
+    (!kept.is_empty()).then(|| {
+        format!(
+            "This site has also set {size} aside, which count for no quota or bill: `undercroft site kept` lists them, \
+             and `undercroft site discard` frees them."
+        )
+    })
 }

@@ -3,21 +3,28 @@
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Context as _;
+use aws_keys::{FoundKey, KeySearch, UNASKED_SOURCES};
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use outbound::{Endpoint, OutboundClient, ReplyBody, TargetUrl};
 use runtime::{Backoff, Clock};
-use s3_client::{BucketClient, Credentials, DEFAULT_REGION, KeyListing, S3Error, VersionQuery};
+use s3_client::{BucketClient, DEFAULT_REGION, KeyListing, S3Error, VersionQuery};
 use types::percent;
 
 use super::name::BackupName;
 
-/// The attempts at one request. A failed backup begins again from its first byte, so a short outage is worth a wait.
+/// The attempts at a server that has not worked yet, and at a body that brings no byte.
 const ATTEMPTS: u32 = 4;
-const PAUSES: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(4));
+/// The time for one request to a server that has worked, or only throttles. A failed transfer begins again from its
+/// first byte, so an outage of minutes is worth the wait.
+const PATIENCE: Duration = Duration::from_secs(10 * 60);
+const PAUSES: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(15));
+/// The longest pause that a server may ask for.
+const ASKED_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// A folder with more names than this is not one that a schedule has filled.
 const LISTED_MAX: usize = 100_000;
 
@@ -35,21 +42,14 @@ pub struct BackupUrl {
 #[error("expected https://HOST[:PORT]/BUCKET[/PREFIX], without a key or a query")]
 pub struct MalformedBackupUrl;
 
-/// The key for a bucket of backups.
-#[derive(Clone, Debug)]
-pub struct BucketKey {
-    /// The access key.
-    pub credentials: Credentials,
-    /// A first guess, which the server's answers correct.
-    pub region: Option<String>,
-}
-
 /// A folder or an object on an S3 server, with the key to reach it.
 #[derive(Clone)]
 pub struct BackupBucket {
     pub(super) url: BackupUrl,
     pub(super) client: BucketClient,
     clock: Arc<dyn Clock>,
+    /// Until a request has succeeded, a failure is more likely a wrong address than an outage.
+    has_worked: Arc<AtomicBool>,
 }
 
 /// Reads one object, and resumes after a broken connection.
@@ -102,18 +102,35 @@ impl BackupUrl {
     }
 }
 
+/// The key that the AWS CLI would use for a bucket of backups. `outbound` has no guard.
+///
+/// # Errors
+/// When there is none, or its source fails.
+#[runtime::boxed]
+pub async fn key_of_aws(
+    outbound: OutboundClient,
+    clock: Arc<dyn Clock>,
+) -> anyhow::Result<FoundKey> {
+    KeySearch { outbound, clock }.find(None).await?.with_context(|| {
+        format!(
+            "there is no key for the bucket of backups: give --backup-key-file, or set AWS_ACCESS_KEY_ID and \
+             AWS_SECRET_ACCESS_KEY; {UNASKED_SOURCES}"
+        )
+    })
+}
+
 impl BackupBucket {
     /// Contacts no server.
     pub fn new(
         url: BackupUrl,
-        key: BucketKey,
+        key: FoundKey,
         outbound: OutboundClient,
         clock: Arc<dyn Clock>,
     ) -> Self {
         let region = key.region.as_deref().unwrap_or(DEFAULT_REGION);
         let place = (url.endpoint.clone(), url.bucket.as_str());
-        let client = BucketClient::new(outbound, clock.clone(), place, key.credentials, region);
-        Self { url, client, clock }
+        let client = BucketClient::new(outbound, clock.clone(), place, key.key, region);
+        Self { url, client, clock, has_worked: Arc::default() }
     }
 
     /// The scheduled backups of all clusters in the folder, in the order of their names.
@@ -150,14 +167,29 @@ impl BackupBucket {
     where
         F: Future<Output = Result<T, S3Error>>,
     {
-        for attempt in 0..ATTEMPTS - 1 {
-            match request().await {
-                Err(error) if error.is_passing() => {}
-                done => return done,
+        let ends_at = self.clock.monotonic() + PATIENCE;
+        let mut failures = 0;
+        loop {
+            let error = match request().await {
+                Ok(reply) => {
+                    self.has_worked.store(true, Ordering::Relaxed);
+                    return Ok(reply);
+                }
+                Err(error) => error,
+            };
+            failures += 1;
+            let is_throttled = error.code() == "SlowDown" || error.status() == Some(429);
+            let is_patient = is_throttled || self.has_worked.load(Ordering::Relaxed);
+            let has_time = is_patient && self.clock.monotonic() < ends_at;
+            if !error.is_passing() || (failures >= ATTEMPTS && !has_time) {
+                return Err(error);
             }
-            self.clock.sleep(PAUSES.nth_pause(attempt)).await;
+            if failures == ATTEMPTS {
+                tracing::warn!(bucket = %self.url, %error, "a request for a backup fails; it is repeated for 10 minutes");
+            }
+            let asked = error.retry_after().unwrap_or_default().min(ASKED_PAUSE_MAX);
+            self.clock.sleep(PAUSES.nth_pause(failures - 1).max(asked)).await;
         }
-        request().await
     }
 }
 

@@ -26,7 +26,7 @@ mod tests;
 mod upload;
 mod writer;
 
-pub use bucket::{BackupBucket, BackupUrl, BucketKey, MalformedBackupUrl};
+pub use bucket::{BackupBucket, BackupUrl, MalformedBackupUrl, key_of_aws};
 pub use check::BackupCheck;
 pub use held::HeldBytesCounter;
 pub use operations::{BackupSetup, GetBackups, NoSchedule, ScheduleInfo, StartBackup};

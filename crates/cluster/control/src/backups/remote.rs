@@ -15,7 +15,7 @@ use object_records::hold::{self, Hold};
 use outbound::OutboundClient;
 use types::{Revision, UnixMillis};
 
-use super::bucket::{BackupBucket, BackupUrl};
+use super::bucket::{BackupBucket, BackupUrl, key_of_aws};
 use super::name::{BackupForm, BackupName};
 use super::schedule::{BackupFolder, BackupOrder, Written};
 use super::state::{BucketKeyFinder, KnownBackup};
@@ -47,9 +47,14 @@ impl<'a> RemoteFolder<'a> {
         finder: &BucketKeyFinder,
         outbound: &OutboundClient,
     ) -> anyhow::Result<Self> {
-        let find_key = finder.0.clone();
-        let key = detached(move || find_key()).await??;
         let clock = writer.runtime.clock.clone();
+        let key = match finder {
+            BucketKeyFinder::File(read) => {
+                let read = read.clone();
+                detached(move || read()).await??
+            }
+            BucketKeyFinder::Aws => key_of_aws(outbound.without_guard(), clock.clone()).await?,
+        };
         let bucket = BackupBucket::new(url.clone(), key, outbound.clone(), clock);
         // The holds come first, so the listing has the backup of each confirmed one.
         let holds = read_holds(writer).await?;

@@ -79,6 +79,19 @@ impl BackupSource {
     }
 }
 
+impl BackupSource {
+    /// Whether [`Self::fetch`] will write a copy. It writes none of a source that it cannot read. Blocks.
+    pub fn needs_copy(&self, disk: &dyn Disk) -> bool {
+        let Self::Path(path) = self else { return true };
+        let file = match choice::in_directory(disk, path) {
+            Ok(Some(choice)) => PathBuf::from(choice.newest),
+            Ok(None) => path.clone(),
+            Err(_) => return false,
+        };
+        choice::beginning(disk, &file).is_ok_and(|beginning| encrypted::is_encrypted(&beginning))
+    }
+}
+
 impl FetchedBackup {
     /// The plain file.
     pub fn path(&self) -> &Path {
@@ -172,8 +185,7 @@ impl Fetch<'_> {
                 Some(file) => file,
                 None => copy.insert(off_the_runtime(|| self.create_copy(&path))?),
             };
-            off_the_runtime(|| file.append(&piece))
-                .with_context(|| format!("cannot write a copy into {}", self.scratch.display()))?;
+            off_the_runtime(|| file.append(&piece)).with_context(|| self.cannot_copy())?;
             match reader.next_piece().await.with_context(unreadable)? {
                 Some(next) => piece = next,
                 None => break,
@@ -192,12 +204,16 @@ impl Fetch<'_> {
 
     /// Replaces the copy that a killed command has left.
     fn create_copy(&self, path: &Path) -> anyhow::Result<BackupFile> {
-        let cannot = || format!("cannot write a copy into {}", self.scratch.display());
+        let cannot = || self.cannot_copy();
         self.disk.create_dir_all(self.scratch).with_context(cannot)?;
         if self.disk.exists(path).with_context(cannot)? {
             self.disk.remove(path).with_context(cannot)?;
         }
         Ok(BackupFile::create(self.disk.clone(), path)?)
+    }
+
+    fn cannot_copy(&self) -> String {
+        format!("cannot write a plain copy of the backup into {}", self.scratch.display())
     }
 
     fn report(&self, before: u64, now: u64, len_bytes: Option<u64>) {

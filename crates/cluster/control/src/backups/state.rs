@@ -5,10 +5,11 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use aws_keys::FoundKey;
 use types::UnixMillis;
 use types::units::TimeSpan;
 
-use super::bucket::{BackupUrl, BucketKey};
+use super::bucket::BackupUrl;
 use super::name::BackupName;
 use super::operations::ScheduleInfo;
 use super::schedule::WORKER;
@@ -53,9 +54,14 @@ pub struct DriveBackups {
     pub free_bytes: u64,
 }
 
-/// Reads the key for each round, so that the operator can replace it without a restart. It may block.
+/// Finds the key for each round, so that the operator can replace it without a restart.
 #[derive(Clone)]
-pub struct BucketKeyFinder(pub Arc<dyn Fn() -> anyhow::Result<BucketKey> + Send + Sync>);
+pub enum BucketKeyFinder {
+    /// Reads a key file, and may block.
+    File(Arc<dyn Fn() -> anyhow::Result<FoundKey> + Send + Sync>),
+    /// Searches as the AWS CLI does.
+    Aws,
+}
 
 /// A schedule and its progress.
 pub struct ScheduleState {

@@ -88,7 +88,7 @@ impl<'a> BackupUpload<'a> {
         }
     }
 
-    /// Sends the rest, and makes the object visible.
+    /// Sends the rest, and makes the object visible. Only reading it back proves that it exists.
     pub(super) async fn complete(&mut self) -> anyhow::Result<()> {
         let rest = std::mem::take(&mut self.pending).freeze();
         let Some(upload_id) = self.upload_id.clone() else {
@@ -103,7 +103,11 @@ impl<'a> BackupUpload<'a> {
             let request = self.request(Method::POST).query("uploadId", &upload_id);
             request.document(document.clone()).fetch::<IgnoredAny>("CompleteMultipartUploadResult")
         };
-        self.bucket.retried(complete).await.context("cannot complete the upload")?;
+        match self.bucket.retried(complete).await {
+            // A server may answer so after it has completed the upload and its reply was lost.
+            Err(error) if error.code() == "NoSuchUpload" => {}
+            completed => drop(completed.context("cannot complete the upload")?),
+        }
         self.upload_id = None;
         Ok(())
     }

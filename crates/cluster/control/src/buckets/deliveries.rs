@@ -189,6 +189,7 @@ mod tests {
             status: StatusCode::FORBIDDEN,
             code: code.to_owned(),
             message: "inner key".to_owned(),
+            retry_after: None,
             region: None,
         };
         for (cause, words) in [

@@ -52,7 +52,7 @@ pub struct LinkCheckResult {
     pub fetched: u64,
     /// Those that it has failed to store.
     pub unfetched: u64,
-    /// Versions that only the target has, and that are older than the records of deletions.
+    /// Versions that only the target has, and that this site may have deleted, or never had.
     pub too_old: u64,
     /// This site's versions that the target lacks.
     pub missing: u64,
@@ -96,7 +96,7 @@ impl LinkRefill {
 }
 
 impl LinkCheckResult {
-    pub(super) fn new(pass: &CheckPass) -> Self {
+    pub(crate) fn new(pass: &CheckPass) -> Self {
         Self {
             is_running: pass.is_running(),
             fetches: pass.fetches,
@@ -201,7 +201,7 @@ impl LinkInfo {
         }
         if too_old > 0 && check.fetches {
             notes.push(format!(
-                "versions that only {url} has were not fetched, because they are so old that this site may have deleted \
+                "versions that only {url} has were not fetched, because this site may have deleted them, or never had \
                  them ({too_old}): `undercroft mirror` copies them"
             ));
         }

@@ -13,7 +13,7 @@ mod tables;
 pub use document::{Document, NOT_CHECKED};
 pub use drives::DriveProgress;
 pub use rehearsal::BackupContents;
-pub(crate) use rehearsal::{OldShards, check_restored};
+pub(crate) use rehearsal::check_restored;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

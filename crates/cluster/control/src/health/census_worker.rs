@@ -3,8 +3,9 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use copy_verdict::CensusFacts;
 use kv::Key;
-use objects::{Engine, Failure, ObjectCount};
+use objects::{CensusSource, Engine, Failure, ObjectCount};
 use placement::ShardCensus;
 use runtime::{Gauge, Progress, Worker};
 use types::ErrorKind;
@@ -48,6 +49,7 @@ struct Pass {
 impl CensusWorker {
     /// The worker that `health` needs.
     pub fn new(health: &Arc<ServerHealth>) -> Self {
+        health.engine.use_census(Arc::<ServerHealth>::downgrade(health));
         Self { health: Arc::downgrade(health), pass: None, is_asked: false, blobs: 0 }
     }
 
@@ -92,6 +94,21 @@ impl CensusWorker {
         health.census().end(result, began, now);
         health.counted.notify_waiters();
         Ok(self.is_asked)
+    }
+}
+
+#[async_trait::async_trait]
+impl CensusSource for ServerHealth {
+    async fn census_facts(&self) -> CensusFacts {
+        let report = self.current_redundancy().await;
+        let is_safe = |group| report.domains.spare(group, &report.lost).is_some();
+        if report.is_uncounted {
+            CensusFacts::Uncounted
+        } else if report.unreadable_objects == 0 && report.groups.iter().all(is_safe) {
+            CensusFacts::Sufficient
+        } else {
+            CensusFacts::Doubtful
+        }
     }
 }
 

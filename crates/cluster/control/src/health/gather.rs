@@ -169,6 +169,12 @@ impl ServerHealth {
         self.census().judge(&view, self.clock.monotonic())
     }
 
+    /// As [`Self::look_at_census`], but it starts the pass that is due, and waits briefly for it.
+    pub(super) async fn current_redundancy(&self) -> RedundancyReport {
+        let (drives, peers) = tokio::join!(self.look_at_drives(), self.ask_others());
+        self.redundancy(&self.view(&drives, &peers)).await
+    }
+
     /// Evaluates the census, and wakes its worker if a pass is due.
     async fn redundancy(&self, view: &ClusterView) -> RedundancyReport {
         let judge = || self.census().judge(view, self.clock.monotonic());

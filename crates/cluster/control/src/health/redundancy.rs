@@ -100,7 +100,7 @@ impl RedundancyReport {
             problems.push(format!(
                 "{} cannot be read, because more shards are missing than the parity covers: bring back the drives that \
                  are offline or were removed; `undercroft meta verify` names the objects. If `undercroft replicate status` \
-                 lists their bucket, they are refilled from its target. After a restore or recovery, repeat \
+                 lists their bucket, they are refilled from its target, and in a pair from the other site. After a restore or recovery, repeat \
                  `undercroft replicate add` for each target that was added after the backup",
                 counted(self.unreadable_objects, "object", "objects")
             ));

@@ -30,10 +30,12 @@ pub use orphans::{
     ReleaseOrphans, ShardTally, find_orphans, keep_orphans, release_orphans,
 };
 pub use recover::{
-    Drill, DrillReport, Founded, GetRecovery, KeyringSources, Keyrings, LaterVersions, ListMissing,
-    MissingVersion, OnMissing, Recovered, RecoveryNote, RecoveryPlan, RecoveryStatus, RootKeys,
-    SearchDrives, finish_recovery, recovery_status,
+    DoubtfulVersions, Drill, DrillReport, ExamineTableBackups, Founded, GetRecovery,
+    KeyringSources, Keyrings, LaterVersions, ListMissing, MissingVersion, OnMissing,
+    OtherSiteOfPair, Recovered, RecoveryNote, RecoveryPlan, RecoveryStatus, RootKeys, SearchDrives,
+    finish_recovery, recovery_status,
 };
+pub use replication::RehearsalDepth;
 pub use restore::{ForcePlan, ForcedReplica, LostMachines, RestorePlan, Restored, declare_lost};
 pub use status::{
     GetMetadataStatus, MetadataStatus, MetadataSurvey, SetAsideReplica, StoreDetails, survey,

@@ -35,6 +35,9 @@ fn note(view: &PairView) -> Option<String> {
             let loss = TimeSpan::from_secs(loss_ms.div_ceil(1000));
             format!("{pair}; a failover would lose the writes of {loss}")
         }
+        None if view.parts.iter().all(|part| part.loss_ms.is_some()) => {
+            format!("{pair}; the loss of a failover is unknown")
+        }
         None => format!("{pair}; the standby has no whole copy yet"),
     })
 }

@@ -11,7 +11,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::secret_url::SecretUrl;
 pub use check::SiteCheck;
-pub use reply::{KeptInfo, KeptList, OtherSite, PairStatus, PartStatus, RoleName, SiteStatus};
+pub use reply::{
+    CopyStateName, CopyStatus, KeptInfo, KeptList, OtherSite, PairStatus, PartStatus, RoleName,
+    SiteStatus,
+};
 pub use standby::{CopyProgress, KeptCause, OrderRefusal, Shortfall};
 
 /// Shows this site's role, and what a failover would lose.
@@ -58,7 +61,7 @@ pub struct SwitchOver {
 /// Makes this standby the primary, after the loss of the other site.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct PromoteSite {
-    /// Promotes even a standby whose copy is unfinished.
+    /// Promotes even a standby whose copy is unfinished, or not known to be readable.
     #[serde(default)]
     pub accept_incomplete: bool,
 }

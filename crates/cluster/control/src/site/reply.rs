@@ -1,5 +1,6 @@
 //! The replies of the operations on a pair of sites.
 
+use copy_verdict::{CopyDoubt, CopyState, CopyVerdict};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use standby::{CopyProgress, Kept, KeptCause, PairView, PartReport, Shortfall};
@@ -24,8 +25,11 @@ pub struct PairStatus {
     /// The other site.
     pub other: OtherSite,
     /// A failover now would lose at most the writes of this many milliseconds, and `missing` and `left_behind`.
-    /// Absent while the standby has no whole copy.
+    /// Absent while the standby has no whole copy, or `copy` is not readable.
     pub loss_ms: Option<u64>,
+    /// Whether the standby can read the objects that it has.
+    #[serde(default = "CopyStatus::unexamined")]
+    pub copy: CopyStatus,
     /// Tenants, buckets and tables, each by itself.
     pub parts: Vec<PartStatus>,
     /// The things that the standby should have, and lacks.
@@ -38,6 +42,29 @@ pub struct PairStatus {
     pub keep_deleted_secs: u64,
     /// Each says what is wrong and what to do.
     pub problems: Vec<String>,
+}
+
+/// The verdict on a copy.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct CopyStatus {
+    /// Whether it can be read.
+    pub state: CopyStateName,
+    /// What was seen, or why nothing was.
+    pub evidence: String,
+    /// The time since then, in milliseconds.
+    pub age_ms: u64,
+}
+
+/// Whether a copy can be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum CopyStateName {
+    /// It was examined, and can be read.
+    Readable,
+    /// It was examined, and some of it cannot be read.
+    Lost,
+    /// No examination has a result.
+    Unknown,
 }
 
 /// The role of a site.
@@ -102,10 +129,30 @@ pub struct KeptInfo {
     pub account: String,
     /// The reason why it was set aside.
     pub cause: KeptCause,
+    /// The size of its objects or items; absent for a queue.
+    pub size_bytes: Option<u64>,
     /// When it was set aside, in milliseconds since 1970.
     pub kept_at_ms: u64,
     /// When it is discarded; absent if only an operator discards it.
     pub expires_at_ms: Option<u64>,
+}
+
+impl CopyStatus {
+    fn unexamined() -> Self {
+        CopyVerdict::unknown(CopyDoubt::NotExamined).into()
+    }
+}
+
+impl From<CopyVerdict> for CopyStatus {
+    fn from(verdict: CopyVerdict) -> Self {
+        let state = match verdict.state() {
+            CopyState::Readable => CopyStateName::Readable,
+            CopyState::Lost => CopyStateName::Lost,
+            CopyState::Unknown => CopyStateName::Unknown,
+        };
+        let age_ms = verdict.age().as_millis().try_into().unwrap_or(u64::MAX);
+        Self { state, evidence: verdict.evidence().to_owned(), age_ms }
+    }
 }
 
 impl From<SiteRole> for RoleName {
@@ -127,12 +174,13 @@ impl From<PairView> for PairStatus {
             refuses_primary,
             other_role,
             loss_ms,
+            verdict,
+            missing,
             parts,
             left_behind,
             waiting_at_standby,
             problems,
         } = view;
-        let missing = parts.iter().flat_map(|part| part.missing.clone()).collect();
         let part = |PartReport { name, loss_ms, copying, error, .. }| PartStatus {
             name,
             loss_ms,
@@ -150,6 +198,7 @@ impl From<PairView> for PairStatus {
                 error: other_role.err(),
             },
             loss_ms,
+            copy: verdict.map_or_else(CopyStatus::unexamined, Into::into),
             parts: parts.into_iter().map(part).collect(),
             missing,
             left_behind,
@@ -161,9 +210,11 @@ impl From<PairView> for PairStatus {
 }
 
 impl From<Kept> for KeptInfo {
-    fn from(Kept { id, kind, name, account, cause, kept_at, expires_at }: Kept) -> Self {
+    fn from(
+        Kept { id, kind, name, account, cause, size_bytes, kept_at, expires_at }: Kept,
+    ) -> Self {
         let account = account.to_string();
         let expires_at_ms = expires_at.map(|at| at.0);
-        Self { id, kind, name, account, cause, kept_at_ms: kept_at.0, expires_at_ms }
+        Self { id, kind, name, account, cause, size_bytes, kept_at_ms: kept_at.0, expires_at_ms }
     }
 }

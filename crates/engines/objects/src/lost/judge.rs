@@ -1,8 +1,9 @@
 //! Asks the drives whether blobs have enough shards to be read.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use copy_verdict::{BodyDigests, CopyDoubt, CopyVerdict, ShardTally};
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryStreamExt as _};
 use net::{Presence, ShardId};
@@ -21,52 +22,17 @@ use crate::repair::Stored;
 /// The wait for a drive to say which shards it has.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Whether a blob can be read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum BlobState {
-    Readable,
-    /// Not now, but drives may return with enough shards.
-    Offline,
-    Lost,
-}
-
-/// The indexes of one blob's shards, by what is known of them.
-#[derive(Default)]
-struct ShardCount {
-    whole: BTreeSet<u8>,
-    /// They exist, and some of their frames do not verify.
-    damaged: BTreeSet<u8>,
-    /// Their drives are silent, and do not count as lost yet.
-    awaited: BTreeSet<u8>,
-}
-
-impl ShardCount {
-    /// `None` if only a read can tell: the intact frames of damaged shards may suffice.
-    fn state(&self, needed: usize) -> Option<BlobState> {
-        let present = &self.whole | &self.damaged;
-        if self.whole.len() >= needed {
-            Some(BlobState::Readable)
-        } else if present.len() >= needed {
-            None
-        } else if (&present | &self.awaited).len() >= needed {
-            Some(BlobState::Offline)
-        } else {
-            Some(BlobState::Lost)
-        }
-    }
-}
-
 fn is_filed_as_corrupt(tasks: &[Stored], shard: ShardId) -> bool {
     let mut missed = tasks.iter().flat_map(|stored| &stored.task.copies);
     missed.any(|it| it.fault == Fault::Corrupt && it.index == shard.index && it.copy == shard.copy)
 }
 
 impl Engine {
-    /// The state of each piece's blob, with two reads of the store and one question to each drive.
+    /// The verdict on each piece's blob, with two reads of the store and one question to each drive.
     pub(super) async fn judge_blobs(
         &self,
         pieces: &[BodyPiece],
-    ) -> Result<Vec<BlobState>, Failure> {
+    ) -> Result<Vec<CopyVerdict>, Failure> {
         let keys = Vec::from_iter(pieces.iter().map(|it| blob::key(it.home, it.blob.id)));
         let mut locations = Vec::with_capacity(pieces.len());
         for (piece, found) in pieces.iter().zip(self.inner.kv.multi_get(&keys).await?) {
@@ -77,16 +43,16 @@ impl Engine {
         let blobs = Vec::from_iter(pieces.iter().map(|piece| piece.home).zip(&locations));
         let tasks = self.tasks_of_all(&blobs).await?;
         let counts = self.count_shards(&locations, &tasks, |drive| !self.is_out(drive)).await;
-        let mut states = Vec::with_capacity(pieces.len());
+        let mut verdicts = Vec::with_capacity(pieces.len());
         for ((home, blob), count) in blobs.into_iter().zip(counts) {
-            states.push(match count.state(blob.geometry.data()) {
-                Some(BlobState::Readable) => BlobState::Readable,
+            verdicts.push(match count.verdict(blob.geometry.data()) {
+                Some(verdict) if verdict.is_readable() => verdict,
                 _ if self.is_adopting() => self.search_drives(blob).await,
-                Some(state) => state,
+                Some(verdict) => verdict,
                 None => self.read_through(home, blob, &count).await,
             });
         }
-        Ok(states)
+        Ok(verdicts)
     }
 
     /// Whether the drives prove that `blob` can never be read whole again. Unlike [`Self::judge_blobs`], it counts on every
@@ -102,8 +68,8 @@ impl Engine {
         let tasks = [self.tasks_of(home, blob).await?];
         let mut counts = self.count_shards(std::slice::from_ref(blob), &tasks, |_| true).await;
         let Some(count) = counts.pop() else { return Ok(false) };
-        let is_lost = match count.state(blob.geometry.data()) {
-            Some(state) => state == BlobState::Lost,
+        let is_lost = match count.verdict(blob.geometry.data()) {
+            Some(verdict) => verdict.is_lost(),
             None => self.read_from_layout(home, blob).await == Err(ReadError::Corrupt),
         };
         if !is_lost {
@@ -143,7 +109,7 @@ impl Engine {
         blobs: &[BlobLocation],
         tasks: &[Vec<Stored>],
         is_awaited: impl Fn(DriveId) -> bool,
-    ) -> Vec<ShardCount> {
+    ) -> Vec<ShardTally> {
         let topology = self.topology();
         let mut by_drive: BTreeMap<DriveId, Vec<(usize, ShardId)>> = BTreeMap::new();
         for (at, blob) in blobs.iter().enumerate() {
@@ -159,7 +125,7 @@ impl Engine {
             (drive, shards, answer.and_then(Result::ok).unwrap_or_default())
         };
         let mut answers = FuturesUnordered::from_iter(by_drive.into_iter().map(ask));
-        let mut counts = Vec::from_iter(blobs.iter().map(|_| ShardCount::default()));
+        let mut counts = Vec::from_iter(blobs.iter().map(|_| ShardTally::default()));
         while let Some((drive, shards, presences)) = answers.next().await {
             let may_return = is_awaited(drive);
             for (position, (at, shard)) in shards.into_iter().enumerate() {
@@ -183,43 +149,32 @@ impl Engine {
     }
 
     /// After a restore, the shards may lie on other drives than the record names. No blob counts as lost meanwhile.
-    async fn search_drives(&self, blob: &BlobLocation) -> BlobState {
-        let found = BTreeSet::from_iter(self.find_copies(blob).await.iter().map(|it| it.index));
-        if found.len() >= blob.geometry.data() { BlobState::Readable } else { BlobState::Offline }
+    async fn search_drives(&self, blob: &BlobLocation) -> CopyVerdict {
+        let whole = self.find_copies(blob).await.iter().map(|it| it.index).collect();
+        let found = ShardTally { whole, ..ShardTally::default() }.verdict(blob.geometry.data());
+        found
+            .filter(CopyVerdict::is_readable)
+            .unwrap_or(CopyVerdict::unknown(CopyDoubt::Recovering))
     }
 
-    async fn read_through(&self, home: Home, blob: &BlobLocation, count: &ShardCount) -> BlobState {
+    async fn read_through(
+        &self,
+        home: Home,
+        blob: &BlobLocation,
+        count: &ShardTally,
+    ) -> CopyVerdict {
         let read = async {
-            let mut bytes = self.open_blob(home, blob, 0..blob.len).await?;
-            while bytes.try_next().await?.is_some() {}
-            Ok(())
+            let bytes = self.open_blob(home, blob, 0..blob.len).await?;
+            // Each frame has its checksum.
+            let expected = BodyDigests { len: blob.len, ..BodyDigests::default() };
+            copy_verdict::read_whole(bytes.map_err(Failure::from).boxed(), &expected).await
         };
         match read.await {
-            Ok(()) => BlobState::Readable,
-            Err(Failure::Read(ReadError::Corrupt | ReadError::Unavailable))
-                if count.awaited.is_empty() =>
-            {
-                BlobState::Lost
+            Ok(verdict) => verdict,
+            Err(Failure::Read(ReadError::Corrupt | ReadError::Unavailable)) => {
+                count.after_failed_read()
             }
-            Err(_) => BlobState::Offline,
+            Err(_) => CopyVerdict::unknown(CopyDoubt::NoAnswer),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_blob_is_lost_only_if_no_returning_drive_can_help() {
-        let state = |whole: &[u8], damaged: &[u8], awaited: &[u8]| {
-            let set = |indexes: &[u8]| indexes.iter().copied().collect();
-            ShardCount { whole: set(whole), damaged: set(damaged), awaited: set(awaited) }.state(2)
-        };
-        assert_eq!(state(&[0, 2], &[], &[1]), Some(BlobState::Readable));
-        assert_eq!(state(&[0], &[1], &[]), None);
-        assert_eq!(state(&[0], &[], &[1]), Some(BlobState::Offline));
-        assert_eq!(state(&[0], &[0], &[0]), Some(BlobState::Lost), "copies of one shard");
-        assert_eq!(state(&[], &[], &[2]), Some(BlobState::Lost));
     }
 }

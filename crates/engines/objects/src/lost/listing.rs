@@ -1,8 +1,9 @@
 //! Pages through the versions whose bytes cannot be read.
 
 use std::collections::HashMap;
-use std::ops::{ControlFlow, Range};
+use std::ops::ControlFlow;
 
+use copy_verdict::CopyVerdict;
 use kv::Key;
 use object_records::bucket::{self, Bucket};
 use object_records::object::{self, Body, Object};
@@ -13,7 +14,6 @@ use runtime::Urgency;
 use types::{BucketId, VersionId};
 
 use super::ByteLoss;
-use super::refill::evidence_for;
 use crate::engine::Engine;
 use crate::error::Failure;
 use crate::metadata::scan::{place_of, visit_piece};
@@ -39,20 +39,18 @@ pub struct LostVersion {
     pub id: VersionId,
     /// Its length in bytes.
     pub len: u64,
-    /// Set when all its unreadable pieces wait for drives that may return.
-    pub is_offline: bool,
     /// Set when it is deleted, and only snapshots keep it.
     pub is_kept: bool,
-    /// See [`ByteLoss::lost`].
-    pub pieces: Vec<Range<u64>>,
+    /// Its unreadable pieces.
+    pub loss: ByteLoss,
     /// Its record.
     pub object: Object,
 }
 
 impl LostVersion {
-    /// Whether its records have digests that can prove fetched bytes.
-    pub fn is_provable(&self) -> bool {
-        matches!(self.object.body, Body::Parts(_)) || evidence_for(&self.object, None).is_some()
+    /// Whether all its unreadable pieces wait for drives that may return.
+    pub fn is_offline(&self) -> bool {
+        !self.loss.verdict.is_lost()
     }
 
     /// Whether only a client's key could seal its bytes again.
@@ -62,10 +60,14 @@ impl LostVersion {
 }
 
 /// A page of such versions. It may be empty although more follow.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct LostPage {
     /// In the order of their records.
     pub versions: Vec<LostVersion>,
+    /// The number of versions with shards that the page has passed, because they can be read.
+    pub readable: u64,
+    /// The verdict on those.
+    pub others: CopyVerdict,
     /// The position of the next page; `None` at the end.
     pub next: Option<String>,
 }
@@ -104,22 +106,15 @@ impl Engine {
         let _turn = self.inner.throttle.turn(Urgency::Repair).await;
         let from = from.and_then(types::hex::decode).and_then(|bytes| Key::new(bytes).ok());
         let (versions, next) = self.sharded_versions(bucket, from).await?;
-        let mut pieces = Vec::new();
-        let mut owners = Vec::new();
-        for (at, version) in versions.iter().enumerate() {
-            pieces.extend(self.pieces_of(&version.object, 0..version.object.len).await?);
-            owners.resize(pieces.len(), at);
-        }
-        let mut losses = vec![ByteLoss::default(); versions.len()];
-        for ((piece, state), at) in pieces.iter().zip(self.judge_pieces(&pieces).await?).zip(owners)
-        {
-            losses[at].note(piece, state);
-        }
+        let losses = self.losses_of(versions.iter().map(|it| &it.object).collect()).await?;
+        let sharded = losses.iter().map(|loss| loss.verdict);
+        let others = CopyVerdict::of_blobs(sharded.filter(CopyVerdict::is_readable));
         let next = next.map(|key| types::hex::encode(key.as_bytes()));
-        let mut page = LostPage { versions: Vec::new(), next };
+        let mut page = LostPage { versions: Vec::new(), readable: 0, others, next };
         let mut names: HashMap<BucketId, String> = HashMap::new();
         for (ShardedVersion { bucket, key, object }, loss) in versions.into_iter().zip(losses) {
-            if loss.is_empty() {
+            if loss.verdict.is_readable() {
+                page.readable += 1;
                 continue;
             }
             let name = match names.get(&bucket) {
@@ -134,9 +129,8 @@ impl Engine {
                 name: object.lineage.name(object.version),
                 id: object.version,
                 len: object.len,
-                is_offline: loss.lost.is_empty(),
                 is_kept: object.snapshot.is_kept,
-                pieces: loss.lost,
+                loss,
                 object,
             });
         }

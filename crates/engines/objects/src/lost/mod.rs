@@ -1,17 +1,20 @@
 //! Versions whose records exist, but whose bytes lack more shards than the parity covers.
 //!
 //! `judge.rs` decides that for blobs, `listing.rs` finds such versions, and `refill.rs` gives them their bytes back.
-//! `filed.rs` finds those of a standby by their repair tasks. `uploads.rs` aborts open uploads with such parts.
+//! `filed.rs` finds those of a paired site by their repair tasks, and `search.rs` examines all of such a site. `uploads.rs`
+//! aborts open uploads with such parts.
 //! Not here: getting the bytes from another site (crates `replication` and `standby-buckets`).
 
 mod filed;
 mod judge;
 mod listing;
 mod refill;
+mod search;
 mod uploads;
 
 use std::ops::Range;
 
+use copy_verdict::{CopyState, CopyVerdict};
 use kv::Cursor;
 use object_records::manifest::{self, Manifest};
 use object_records::object::{Body, Object, PartSet};
@@ -26,21 +29,22 @@ use crate::engine::Engine;
 use crate::error::Failure;
 use crate::metadata::versions::StoredVersion;
 
-pub use filed::{UnreadableCopy, UnreadablePage};
-use judge::BlobState;
 pub use listing::{LostPage, LostVersion};
 pub use refill::{RefillError, RefillOutcome};
+pub use search::{CensusSource, SearchPosition, UnreadableCopy, UnreadablePage};
 
 /// Blobs that are judged together.
 const BLOBS_AT_ONCE: usize = 256;
 
 /// The bytes of one version that cannot be read.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ByteLoss {
+    /// The verdict on all its bytes.
+    pub verdict: CopyVerdict,
     /// The pieces that no drive will bring back, in order. Each is the whole body, or one part.
     pub lost: Vec<Range<u64>>,
-    /// Set when a piece waits for drives that may return.
-    pub is_offline: bool,
+    /// The pieces that wait for drives which may return.
+    pub offline: Vec<Range<u64>>,
 }
 
 /// What another site may know about a version here, beyond its headers.
@@ -63,22 +67,24 @@ struct BodyPiece {
 }
 
 impl ByteLoss {
-    /// Whether all bytes can be read.
-    pub fn is_empty(&self) -> bool {
-        self.lost.is_empty() && !self.is_offline
-    }
-
-    fn note(&mut self, piece: &BodyPiece, state: BlobState) {
-        match state {
-            BlobState::Readable => {}
-            BlobState::Offline => self.is_offline = true,
-            BlobState::Lost => self.lost.push(piece.range.clone()),
-        }
+    /// The loss of a version with these pieces, each with its verdict.
+    fn of<'a>(judged: impl Iterator<Item = (&'a BodyPiece, CopyVerdict)>) -> Self {
+        let mut lost = Vec::new();
+        let mut offline = Vec::new();
+        let verdict = CopyVerdict::of_blobs(judged.map(|(piece, verdict)| {
+            match verdict.state() {
+                CopyState::Readable => {}
+                CopyState::Unknown => offline.push(piece.range.clone()),
+                CopyState::Lost => lost.push(piece.range.clone()),
+            }
+            verdict
+        }));
+        Self { verdict, lost, offline }
     }
 }
 
 impl Engine {
-    /// The unreadable bytes of a version; none if it is gone.
+    /// The unreadable bytes of a version; `None` if it is gone.
     ///
     /// # Errors
     /// [`Failure`].
@@ -88,11 +94,11 @@ impl Engine {
         proof: &Authorized<ReplicateOwnBucket>,
         key: &str,
         name: VersionName,
-    ) -> Result<ByteLoss, Failure> {
+    ) -> Result<Option<ByteLoss>, Failure> {
         let place = Place { home: Home::of(proof.resource().id), key };
         match self.find_version(place, Some(name)).await? {
-            (_, Some(stored)) => self.loss_of(&stored).await,
-            (_, None) => Ok(ByteLoss::default()),
+            (_, Some(stored)) => self.loss_of(&stored).await.map(Some),
+            (_, None) => Ok(None),
         }
     }
 
@@ -118,13 +124,21 @@ impl Engine {
         &'a self,
         stored: &'a StoredVersion,
     ) -> Result<ByteLoss, Failure> {
-        let mut loss = ByteLoss::default();
-        let Some(object) = stored.version.object() else { return Ok(loss) };
-        let pieces = self.pieces_of(object, 0..object.len).await?;
-        for (piece, state) in pieces.iter().zip(self.judge_pieces(&pieces).await?) {
-            loss.note(piece, state);
+        let mut losses = self.losses_of(Vec::from_iter(stored.version.object())).await?;
+        Ok(losses.pop().unwrap_or_else(|| ByteLoss::of(std::iter::empty())))
+    }
+
+    /// The loss of each object, with one question to each drive for many of them.
+    pub(crate) async fn losses_of(&self, objects: Vec<&Object>) -> Result<Vec<ByteLoss>, Failure> {
+        let mut pieces = Vec::new();
+        let mut counts = Vec::new();
+        for object in objects {
+            let own = self.pieces_of(object, 0..object.len).await?;
+            counts.push(own.len());
+            pieces.extend(own);
         }
-        Ok(loss)
+        let mut judged = pieces.iter().zip(self.judge_pieces(&pieces).await?);
+        Ok(counts.into_iter().map(|count| ByteLoss::of(judged.by_ref().take(count))).collect())
     }
 
     /// The pieces of `object` whose drives do not confirm enough shards. A move or a deletion can be the cause too.
@@ -134,18 +148,17 @@ impl Engine {
         object: &'a Object,
     ) -> Result<Vec<Range<u64>>, Failure> {
         let pieces = self.pieces_of(object, 0..object.len).await?;
-        let states = self.judge_pieces(&pieces).await?;
-        let unconfirmed =
-            pieces.into_iter().zip(states).filter(|(_, it)| *it != BlobState::Readable);
+        let verdicts = self.judge_pieces(&pieces).await?;
+        let unconfirmed = pieces.into_iter().zip(verdicts).filter(|(_, it)| !it.is_readable());
         Ok(unconfirmed.map(|(piece, _)| piece.range).collect())
     }
 
-    async fn judge_pieces(&self, pieces: &[BodyPiece]) -> Result<Vec<BlobState>, Failure> {
-        let mut states = Vec::with_capacity(pieces.len());
+    async fn judge_pieces(&self, pieces: &[BodyPiece]) -> Result<Vec<CopyVerdict>, Failure> {
+        let mut verdicts = Vec::with_capacity(pieces.len());
         for some in pieces.chunks(BLOBS_AT_ONCE) {
-            states.extend(self.judge_blobs(some).await?);
+            verdicts.extend(self.judge_blobs(some).await?);
         }
-        Ok(states)
+        Ok(verdicts)
     }
 
     /// The pieces of `object` that have a blob and begin within `starts`.

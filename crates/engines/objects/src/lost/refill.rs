@@ -6,6 +6,7 @@
 use std::sync::atomic::Ordering;
 
 use blobs::digest::ChecksumKind;
+use copy_verdict::{BodyDigests, CopyVerdict};
 use object_records::object::Object;
 use object_records::part::Part;
 use object_records::reference::{self, Owner, Target};
@@ -15,7 +16,7 @@ use tenancy::Authorized;
 use tenancy::action::{ReplicateObject, ReplicateOwnBucket};
 use types::VersionId;
 
-use super::BlobState;
+use super::{BodyPiece, LostVersion};
 use crate::bodies::intake::{BodyTarget, TakeError};
 use crate::engine::Engine;
 use crate::error::Failure;
@@ -49,22 +50,27 @@ pub enum RefillError {
     Failure(#[from] Failure),
 }
 
-/// The digests that the records have of a part, or else of the whole; `None` if they have none.
-pub(super) fn evidence_for(object: &Object, part: Option<&Part>) -> Option<DeclaredDigests> {
-    let (md5, checksum) = match part {
-        Some(part) => (Some(part.md5), part.checksum.clone()),
-        None => {
-            let is_md5 = object.etag.parts == 0 && !object.replication.has_foreign_etag;
-            let checksum =
-                object.checksum.as_ref().filter(|it| it.kind == ChecksumKind::FullObject);
-            (is_md5.then_some(object.etag.md5), checksum.map(|it| it.value.clone()))
-        }
-    };
+/// The digests that the records have of a piece of `object`.
+fn digests_of(object: &Object, piece: &BodyPiece) -> Result<BodyDigests, RefillError> {
+    let len = piece.range.end - piece.range.start;
+    if let Some(Part { md5, checksum, .. }) = &piece.part {
+        return Ok(BodyDigests { len, md5: Some(*md5), checksum: checksum.clone() });
+    }
+    let is_md5 = object.etag.parts == 0 && !object.replication.has_foreign_etag;
+    let checksum = object.checksum.as_ref().filter(|it| it.kind == ChecksumKind::FullObject);
+    if !is_md5 && checksum.is_none() {
+        return Err(RefillError::NoEvidence);
+    }
+    let checksum = checksum.map(|it| it.value.clone());
+    Ok(BodyDigests { len, md5: is_md5.then_some(object.etag.md5), checksum })
+}
+
+fn declared(BodyDigests { md5, checksum, .. }: BodyDigests) -> DeclaredDigests {
     let checksum = checksum.map(|value| DeclaredChecksum {
         algorithm: value.algorithm(),
         value: DeclaredValue::Given(value),
     });
-    (md5.is_some() || checksum.is_some()).then_some(DeclaredDigests { md5, checksum })
+    DeclaredDigests { md5, checksum }
 }
 
 impl Engine {
@@ -87,7 +93,21 @@ impl Engine {
         self.refill_piece(place, found, offset, len, body).await
     }
 
-    /// The same with bytes that another site sends.
+    /// The digests with which a refill verifies the piece at `offset` of `lost`. A rehearsal applies them without storing.
+    ///
+    /// # Errors
+    /// [`RefillError`].
+    #[runtime::boxed]
+    pub async fn refill_digests<'a>(
+        &'a self,
+        lost: &'a LostVersion,
+        offset: u64,
+    ) -> Result<BodyDigests, RefillError> {
+        let pieces = self.pieces_of(&lost.object, offset..offset.saturating_add(1)).await?;
+        digests_of(&lost.object, pieces.first().ok_or(Failure::Damaged("part"))?)
+    }
+
+    /// As [`Self::refill_version`], with bytes that another site sends.
     ///
     /// # Errors
     /// As [`Self::refill_version`].
@@ -106,7 +126,7 @@ impl Engine {
         self.refill_piece(place, found, offset, len, body).await
     }
 
-    async fn refill_piece(
+    pub(crate) async fn refill_piece(
         &self,
         place: Place<'_>,
         found: Option<StoredVersion>,
@@ -123,12 +143,12 @@ impl Engine {
         let Some(_mark) = self.inner.upkeep.in_repair.begin(piece.blob.id) else {
             return Ok(RefillOutcome::Busy);
         };
-        if self.judge_blobs(&pieces).await? != [BlobState::Lost] {
+        if !self.judge_blobs(&pieces).await?.iter().all(CopyVerdict::is_lost) {
             return Ok(RefillOutcome::Needless);
         }
-        let evidence = evidence_for(object, piece.part.as_ref()).ok_or(RefillError::NoEvidence)?;
+        let evidence = declared(digests_of(object, piece)?);
         // The bytes are sealed before they are proven, so the former seal id could repeat nonces for other plaintext.
-        let key = self.unwrap_key(place.home.bucket(), object.seal.as_ref(), None).await?;
+        let key = self.key_for_upkeep(place.home.bucket(), object.seal.as_ref()).await?;
         let key = key.map(|key| key.for_part(self.inner.runtime.entropy.as_ref()));
         let target = BodyTarget { home: piece.home, asked: piece.blob.asked, key: key.as_ref() };
         let taken = match self.take_body_as(false, target, len, body, evidence, None).await {

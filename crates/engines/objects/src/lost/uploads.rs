@@ -5,12 +5,13 @@
 
 use std::ops::ControlFlow;
 
+use copy_verdict::CopyVerdict;
 use kv::{Cursor, Key};
 use object_records::part::{self, Part};
 use object_records::{Home, Kind, Record as _, upload};
 use types::UploadId;
 
-use super::{BlobState, BodyPiece};
+use super::BodyPiece;
 use crate::engine::Engine;
 use crate::error::Failure;
 use crate::metadata::ledger::Ledger;
@@ -76,6 +77,6 @@ impl Engine {
             };
             pieces.push(BodyPiece { home, blob, range: 0..len, part: None });
         }
-        Ok(self.judge_pieces(&pieces).await?.contains(&BlobState::Lost))
+        Ok(self.judge_pieces(&pieces).await?.iter().any(CopyVerdict::is_lost))
     }
 }

@@ -54,6 +54,11 @@ impl BucketState {
     pub(crate) fn is_replicated(&self) -> bool {
         self.flags.settings.contains(BucketSetting::Replication)
     }
+
+    /// Whether a target or a standby may have copies of its versions.
+    pub(crate) fn has_second_copy(&self) -> bool {
+        self.is_replicated() || self.flags.site.mark == object_records::site::SiteMark::Leading
+    }
 }
 
 /// See [`BucketState::require_writable`].

@@ -53,6 +53,8 @@ pub(crate) struct Ledger {
     passes_fence: bool,
     /// See [`ReplicationFacts::received_in`].
     pub(crate) received_in: u64,
+    /// See [`Self::take_from_snapshots`].
+    pub(crate) returning: Option<VersionId>,
     /// The entries for the bucket's feed.
     changes: Vec<Bytes>,
 }
@@ -70,6 +72,7 @@ impl Ledger {
             removed_elsewhere_at: None,
             was_unreadable: false,
             passes_fence: false,
+            returning: None,
             received_in: 0,
             changes: Vec::new(),
         }
@@ -232,7 +235,7 @@ impl Ledger {
             self.reseat(place, head, head_id, lineage, moving_body);
         }
         self.guard(Guard::Absent(place.noncurrent_key(id)));
-        if key.bucket.flags.epoch > 0 {
+        if key.bucket.flags.epoch > 0 && self.returning != Some(id) {
             self.guard(Guard::Absent(place.kept_key(id)));
         }
         let mut lineage = self.lineage(naming, is_head, null_version);
@@ -348,6 +351,16 @@ impl Ledger {
             details,
         };
         self.changes.push(change.encode());
+    }
+
+    /// Ends a version that only snapshots keep, because the same batch seats it again. They name it by its id, and so go on
+    /// seeing it.
+    pub(crate) fn take_from_snapshots(&mut self, place: Place<'_>, kept: &StoredVersion) {
+        if let Some(object) = kept.version.object() {
+            self.detach(place, object);
+        }
+        self.leave(place, kept);
+        self.returning = Some(kept.version.id());
     }
 
     /// Records that the version `name` is removed, so that no other site brings it back.
@@ -508,6 +521,7 @@ impl Ledger {
             facts.cause == ChangeCause::Replica || facts.written_under > 0 || has_name_record;
         // A replica with the id of a kept version would take its reference.
         if was_shared
+            || self.was_unreadable
             || kept.is_some()
             || self.cause == ChangeCause::Replica
             || self.bucket.is_some_and(|it| it.is_replicated())

@@ -6,6 +6,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use kv::Attempt;
 use object_records::bucket::Versioning;
+use object_records::name::VersionStamp;
 use object_records::replica::ChangeCause;
 use object_records::version::{DeleteMarker, Lineage, Version, VersionName};
 use object_records::{Home, Place, bucket, object};
@@ -247,12 +248,10 @@ impl Engine {
                 }
             }
             let planned = match found {
-                _ if adds_marker => self.plan_marker(place, key, ChangeCause::Client).await?,
+                _ if adds_marker => Box::pin(self.plan_clients_marker(place, key)).await?,
                 Some(found) => {
                     let mut ledger = Ledger::new(self.now());
-                    // A link must know it, and cannot find out once the version is gone.
-                    ledger.was_unreadable =
-                        key.bucket.is_replicated() && !self.loss_of(&found).await?.is_empty();
+                    ledger.was_unreadable = self.may_leave_last_copy(&key.bucket, &found).await?;
                     let bypasses = order.bypasses_governance;
                     Some(self.plan_removal(place, &key.bucket, &found, bypasses, ledger).await?)
                 }
@@ -263,6 +262,37 @@ impl Engine {
             Ok(if is_committed { Attempt::Done(outcome) } else { Attempt::Retry(()) })
         })
         .await
+    }
+
+    /// Whether the only readable copy of `version` may be at another site. The sender of its removal must know that, and
+    /// cannot find out once the version is gone.
+    async fn may_leave_last_copy(
+        &self,
+        bucket: &BucketState,
+        version: &StoredVersion,
+    ) -> Result<bool, Failure> {
+        Ok(bucket.has_second_copy() && !self.loss_of(version).await?.verdict.is_readable())
+    }
+
+    /// While versioning is suspended, the marker takes the place of the null version, and so deletes it.
+    async fn plan_clients_marker(
+        &self,
+        place: Place<'_>,
+        key: KeyState,
+    ) -> Result<Option<(Ledger, DeleteOutcome)>, Failure> {
+        let bucket = key.bucket;
+        let mut planned = self.plan_marker(place, key, ChangeCause::Client).await?;
+        if let Some((ledger, _)) = &mut planned
+            && bucket.flags.versioning == Versioning::Suspended
+            && bucket.has_second_copy()
+            && let (_, Some(null)) = self.find_version(place, Some(VersionName::Null)).await?
+            && self.may_leave_last_copy(&bucket, &null).await?
+        {
+            ledger.was_unreadable = true;
+            let stamp = VersionStamp::of(&null.version);
+            ledger.bury(place, VersionName::Null, Some(null.version.ordered_id()), Some(stamp));
+        }
+        Ok(planned)
     }
 
     /// Whether a delete with the version `null` and one without a version would remove the same object.
@@ -340,7 +370,7 @@ impl Engine {
         }
     }
 
-    /// `None` in a versioned bucket, for objects of too many classes, and after too many conflicts.
+    /// `None` in a versioned bucket, for objects of too many classes or without their bytes, and after too many conflicts.
     async fn delete_together(
         &self,
         home: Home,
@@ -359,8 +389,17 @@ impl Engine {
             ledger.bucket_unchanged(&bucket)?;
             let mut outcomes = Vec::with_capacity(keys.len());
             let most = if bucket.flags.has_feed { FED_KEYS_PER_BATCH } else { KEYS_PER_BATCH };
-            for ((_, key), found) in keys.iter().zip(found).take(most) {
-                let Some(head) = StoredVersion::from_look_up(found, true)? else {
+            let heads = found.take(most).map(|found| StoredVersion::from_look_up(found, true));
+            let heads = heads.collect::<Result<Vec<_>, _>>()?;
+            if bucket.has_second_copy() {
+                let objects = heads.iter().flatten().filter_map(|head| head.version.object());
+                let losses = self.losses_of(objects.collect()).await?;
+                if !losses.iter().all(|loss| loss.verdict.is_readable()) {
+                    return Ok(None);
+                }
+            }
+            for ((_, key), head) in keys.iter().zip(heads) {
+                let Some(head) = head else {
                     outcomes.push(DeleteOutcome::Absent);
                     continue;
                 };

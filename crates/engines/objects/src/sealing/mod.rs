@@ -104,7 +104,7 @@ impl From<KeyError> for Failure {
 
 /// The data key and the seal id of one body. Sealing two bodies with one value would repeat nonces.
 pub(crate) struct BodyKey {
-    data_key: DataKey,
+    pub(crate) data_key: DataKey,
     pub(crate) seal_id: u128,
 }
 
@@ -212,21 +212,6 @@ impl Engine {
             self.inner.keys.wrap(bucket, choice, &key.data_key).await?
         };
         Ok(Seal { id: key.seal_id, wrapped, encryption })
-    }
-
-    /// The seal for a body under `key` with exactly this encryption, whatever the bucket's default is.
-    pub(crate) async fn seal_as(
-        &self,
-        bucket: &BucketRef,
-        encryption: &EncryptionInfo,
-        key: &BodyKey,
-    ) -> Result<Seal, Failure> {
-        let request = match encryption {
-            EncryptionInfo::Managed => EncryptionRequest::Managed,
-            EncryptionInfo::Named(options) => EncryptionRequest::Named(options.clone()),
-            EncryptionInfo::Customer => return Err(SealError::KeyRequired.into()),
-        };
-        self.wrap(bucket, None, &request, key).await
     }
 
     /// The seal of an object of bucket `from`, for a record in `to` that shares its bytes.

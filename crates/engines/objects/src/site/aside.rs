@@ -16,6 +16,7 @@ use object_records::version::{self, Lineage, Version, VersionName, VersionNaming
 use object_records::{Home, Place, Record as _};
 use tenancy::BucketRef;
 use tenancy::directory::{self, BucketEntry};
+use tenancy::site::SiteRecord;
 use types::{BucketId, Revision, StorageClass, UnixMillis};
 
 use super::buckets::new_entry;
@@ -33,6 +34,16 @@ use crate::ops::get::inline_bytes;
 const REMOVED_KEPT: Duration = Duration::from_secs(12 * 3600);
 /// A shorter window would make a bucket for each few removals.
 const WINDOW_MIN: Duration = Duration::from_secs(60);
+
+/// The time for which one bucket collects removals.
+fn window_of(site: &SiteRecord) -> Duration {
+    site.keep_deleted().clamp(WINDOW_MIN, REMOVED_KEPT)
+}
+
+/// The end of a bucket that has collected removals `since` then.
+pub(super) fn end_of_removals(site: &SiteRecord, since: UnixMillis) -> UnixMillis {
+    later(since, window_of(site) + site.keep_deleted().min(REMOVED_KEPT))
+}
 
 /// The id that a version has where it is set aside.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -108,7 +119,7 @@ impl VersionMove<'_> {
             bytes = inline;
             object.restore = None;
             if let Some(seal) = &mut object.seal {
-                *seal = engine.rewrap(self.from.home.bucket(), seal, self.to).await?;
+                engine.move_seal(self.from.home.bucket(), seal, self.to).await?;
             }
         }
         let Some(displaced) = engine.read_for_seat(self.place(), key).await? else {
@@ -198,8 +209,7 @@ impl BucketCopy {
         cause: KeepingCause,
     ) -> Result<Option<BucketRef>, SiteError> {
         let now = self.engine.inner.runtime.clock.timestamp();
-        let hold = self.site.keep_deleted().min(REMOVED_KEPT);
-        let window = hold.max(WINDOW_MIN);
+        let window = window_of(&self.site);
         let all = self.engine.kept_of(self.bucket.id).await?;
         let is_open = |kept: &&KeptBucket| {
             let is_current = match cause {
@@ -229,7 +239,8 @@ impl BucketCopy {
             cause,
             term: self.term,
             kept_at_ms: now,
-            expires_at_ms: (cause == KeepingCause::Removed).then(|| later(now, window + hold)),
+            expires_at_ms: (cause == KeepingCause::Removed)
+                .then(|| end_of_removals(&self.site, now)),
             access: None,
             shown_as: None,
             discard: None,

@@ -261,7 +261,7 @@ impl Engine {
             else {
                 return Ok(None);
             };
-            let body_key = self.unwrap_key(bucket, object.seal.as_ref(), None).await?;
+            let body_key = self.key_for_upkeep(bucket, object.seal.as_ref()).await?;
             let route = ReadRoute::direct();
             let opened =
                 self.open_body(&object, body_key.as_ref(), beside, range.clone(), began, route);

@@ -8,16 +8,19 @@ use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv::{Batch, Cursor, KeyRange, KvError, Write, control};
 use object_records::bucket::{self, Bucket, Versioning};
+use object_records::counter::{self, Counter};
 use object_records::site::{KeepingCause, KeptBucket, SiteFacts, SiteMark};
 use object_records::{Home, Place, Record as _};
 use tenancy::BucketRef;
 use tenancy::directory::{self, BucketEntry};
+use tenancy::holdings::KEPT_BUCKET_PREFIX;
 use tenancy::sharing::{self, BucketAccess};
 use tenancy::site::{SiteReading, SiteRecord};
 use types::{BucketId, BucketName, Revision, UnixMillis};
 
-use super::aside::{AsideId, Succession, VersionMove};
+use super::aside::{AsideId, Succession, VersionMove, end_of_removals};
 use super::copy::NamedBucket;
+use super::marks::count_of;
 use super::{RowPosition, SiteError, VersionRow, term_of};
 use crate::engine::Engine;
 use crate::error::Failure;
@@ -36,7 +39,8 @@ pub(super) struct StoredKept {
 }
 
 pub(super) fn hidden_name(bucket: BucketId) -> Result<BucketName, Failure> {
-    BucketName::new(&format!("kept-{bucket}")).map_err(|_| Failure::Damaged("name of a bucket"))
+    BucketName::new(&format!("{KEPT_BUCKET_PREFIX}{bucket}"))
+        .map_err(|_| Failure::Damaged("name of a bucket"))
 }
 
 pub(super) fn later(time: UnixMillis, by: Duration) -> UnixMillis {
@@ -95,7 +99,26 @@ impl Engine {
     /// Those of the store.
     #[runtime::boxed]
     pub async fn kept_buckets(&self) -> Result<Vec<KeptBucket>, KvError> {
-        self.kept_in(KeyRange::prefix(&control::KEPT_BUCKET.prefix(&[])?)).await
+        let mut all = self.kept_in(KeyRange::prefix(&control::KEPT_BUCKET.prefix(&[])?)).await?;
+        let Some((site, _)) = tenancy::site::read(&*self.inner.kv).await? else { return Ok(all) };
+        // An operator who shortens `--keep-deleted` wants the space of earlier removals too.
+        for kept in all.iter_mut().filter(|kept| kept.cause == KeepingCause::Removed) {
+            let end = end_of_removals(&site, kept.kept_at_ms);
+            kept.expires_at_ms = kept.expires_at_ms.map(|stored| stored.min(end));
+        }
+        Ok(all)
+    }
+
+    /// The bytes of the versions in a kept bucket.
+    ///
+    /// # Errors
+    /// Those of the store.
+    #[runtime::boxed]
+    pub async fn kept_bytes(&self, kept: &KeptBucket) -> Result<u64, Failure> {
+        let home = Home::of(kept.bucket);
+        let counters = [Counter::Bytes, Counter::NoncurrentBytes];
+        let found = self.look(counters.map(|which| counter::key(home, which))).await?;
+        Ok(found.iter().map(|found| count_of(found.as_ref())).sum())
     }
 
     /// Those of one source, by their numbers.

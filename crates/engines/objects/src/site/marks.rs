@@ -318,7 +318,7 @@ impl Engine {
     }
 }
 
-fn count_of(counter: Option<&kv::Versioned>) -> u64 {
+pub(super) fn count_of(counter: Option<&kv::Versioned>) -> u64 {
     let count = counter.and_then(|found| kv::decode_counter(&found.value));
     count.unwrap_or(0).try_into().unwrap_or(0)
 }

@@ -6,6 +6,8 @@
 //! | `export.rs`, `rows.rs` | read a bucket's settings and versions; list versions for a comparison |
 //! | `buckets.rs`, `copy.rs` | create, change and drop the standby's buckets; admit a call to one |
 //! | `slots.rs`, `stages.rs` | store and remove its versions; collect the bytes of large ones |
+//! | `seals.rs` | choose and move the seals of versions |
+//! | `healing.rs` | gives the primary its lost bytes back from the standby |
 //! | `aside.rs`, `kept.rs`, `discard.rs` | set versions and buckets aside; recover them; discard them |
 //!
 //! These methods take no proof of the gate. They act for the other site, which has proven the pair's secret, or for an
@@ -26,9 +28,11 @@ mod buckets;
 mod copy;
 mod discard;
 mod export;
+mod healing;
 mod kept;
 mod marks;
 mod rows;
+mod seals;
 mod slots;
 mod stages;
 
@@ -40,8 +44,8 @@ use types::{AccountId, BucketName, ErrorKind};
 
 pub use buckets::FollowedBuckets;
 pub use copy::{BucketCopy, CopyAddress};
-pub(crate) use export::has_customer_key;
 pub use export::{BucketDescription, ExportedSlot, SitePiece};
+pub use healing::LostPieces;
 pub use marks::{BucketSurvey, SiteBucket};
 pub use rows::{RowPage, RowPosition, VersionRow};
 pub use slots::{BodySource, Evidence, SlotChange, SlotOutcome};

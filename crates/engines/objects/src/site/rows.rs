@@ -7,6 +7,7 @@ use std::cmp::Reverse;
 
 use kv::{Direction, Entry, Reader};
 use object_records::object::{self, Object};
+use object_records::seal::{EncryptionInfo, Seal};
 use object_records::version::{self, DeleteMarker, Lineage, Version, VersionName, VersionNaming};
 use object_records::{Home, Kind, Place, Record as _};
 use types::{BucketId, VersionId};
@@ -134,7 +135,13 @@ pub(super) fn comparable(version: Version) -> Version {
     };
     let replication = Default::default();
     match portable(version).placed(id, Lineage { naming, ..Lineage::default() }) {
-        Version::Object(object) => Version::Object(Object { replication, ..object }),
+        Version::Object(object) => {
+            // Each site has its own default. Plain bytes count as sealed by it, so release 0.4 has the same digest for most.
+            let by_default =
+                Seal { id: 0, wrapped: Vec::new(), encryption: EncryptionInfo::Managed };
+            let seal = Some(object.seal.clone().unwrap_or(by_default));
+            Version::Object(Object { replication, seal, ..object })
+        }
         Version::Marker(marker) => Version::Marker(DeleteMarker { replication, ..marker }),
     }
 }

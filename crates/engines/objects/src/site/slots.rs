@@ -1,7 +1,7 @@
 //! Gives one name of a key at the standby the version that it has at the primary, or none.
 //!
-//! No quota, default retention or default encryption applies: the primary has applied its own. A version is destroyed only
-//! when the primary has overwritten it. Every other one that leaves is [set aside](super::aside), with its lock.
+//! No quota or default retention applies: the primary has applied its own. A version is destroyed only when the primary has
+//! overwritten it. Every other one that leaves is [set aside](super::aside), with its lock.
 
 use std::sync::atomic::Ordering;
 
@@ -20,6 +20,7 @@ use types::{ObjectKey, UploadId};
 use super::aside::{AsideId, Succession};
 use super::export::{SitePiece, has_customer_key, is_same_write};
 use super::rows::comparable;
+use super::seals::may_stay;
 use super::stages::{body_of, declared};
 use super::{BucketCopy, SiteError};
 use crate::bodies::intake::BodyTarget;
@@ -29,7 +30,6 @@ use crate::metadata::commit::Committer;
 use crate::metadata::ledger::Ledger;
 use crate::metadata::pending::TakenBytes;
 use crate::metadata::versions::{Displaced, KeyState, StoredVersion};
-use crate::sealing::BodyKey;
 
 /// The state that one name of a key shall have.
 #[derive(Clone, Debug)]
@@ -65,7 +65,8 @@ pub enum Evidence {
     Witnessed,
     /// They have not been compared yet. The primary has had it only if it arrived in this term.
     Suspect,
-    /// They were thought equal, and no change of the primary explains the difference.
+    /// They were thought equal, and no change of the primary explains the difference. The same goes for a version that the
+    /// primary could not read when it deleted it: this may be the only copy.
     Unexplained,
 }
 
@@ -161,7 +162,8 @@ impl SlotWork<'_> {
 
     /// Offline bytes count too, because this machine may know less about the drives than the one that has reported the loss.
     async fn has_lost(&self, old: &StoredVersion) -> Result<bool, Failure> {
-        Ok(self.change.is_reported_lost && !self.copy.engine.loss_of(old).await?.is_empty())
+        Ok(self.change.is_reported_lost
+            && !self.copy.engine.loss_of(old).await?.verdict.is_readable())
     }
 
     async fn commit(&self, ledger: Ledger) -> Attempted {
@@ -175,8 +177,7 @@ impl SlotWork<'_> {
             return Ok(false);
         }
         let Some((old, sent)) = old.object().zip(sent.object()) else { return Ok(true) };
-        let encryption = |object: &Object| object.seal.clone().map(|seal| seal.encryption);
-        if encryption(old) != encryption(sent) {
+        if !may_stay(old.seal.as_ref(), sent.seal.as_ref()) {
             return Ok(false);
         }
         if old.class == sent.class || old.body == Body::Inline {
@@ -218,17 +219,13 @@ impl SlotWork<'_> {
 
     async fn take_bytes(&self, object: &Object, bytes: Bytes) -> Result<NewBody, SiteError> {
         let engine = &self.copy.engine;
-        let mut key = None;
-        let mut seal = None;
-        if let Some(sent) = &object.seal {
-            let key = key.insert(BodyKey::random(engine.inner.runtime.entropy.as_ref()));
-            seal = Some(engine.seal_as(&self.copy.bucket, &sent.encryption, key).await?);
-        }
+        let sealed = engine.seal_for_copy(&self.copy.bucket, object.seal.as_ref()).await?;
         let asked = self.copy.spec_of(&object.class).await?;
-        let target = BodyTarget { home: self.place.home, asked, key: key.as_ref() };
+        let target =
+            BodyTarget { home: self.place.home, asked, key: sealed.as_ref().map(|it| &it.key) };
         let digests = declared(&SitePiece::of_whole(object));
         let taken = engine.take_body(target, object.len, body_of(bytes), digests, None).await?;
-        Ok(NewBody { bytes: taken.bytes, seal })
+        Ok(NewBody { bytes: taken.bytes, seal: sealed.map(|it| it.seal) })
     }
 
     async fn remove(&self, bucket: &BucketState, old: &StoredVersion) -> Attempted {

@@ -41,7 +41,6 @@ use crate::metadata::ledger::Ledger;
 use crate::metadata::scan;
 use crate::model::{BodyStream, DeclaredChecksum, DeclaredDigests, DeclaredValue};
 use crate::ops::multipart::as_body;
-use crate::sealing::BodyKey;
 use crate::transition::put_part;
 
 /// The condition key of a stage. Its value is the version's name, a digest of the version, and the [`StageName`].
@@ -169,11 +168,8 @@ impl BucketCopy {
         label: String,
     ) -> Result<UploadId, SiteError> {
         let engine = &self.engine;
-        let mut seal = None;
-        if let Some(sent) = &object.seal {
-            let key = BodyKey::random(engine.inner.runtime.entropy.as_ref());
-            seal = Some(engine.seal_as(&self.bucket, &sent.encryption, &key).await?);
-        }
+        let seal =
+            engine.seal_for_copy(&self.bucket, object.seal.as_ref()).await?.map(|it| it.seal);
         let record = &Upload {
             initiated: engine.now(),
             initiator: self.bucket.owner,
@@ -276,7 +272,7 @@ impl BucketCopy {
             count: parts.len() as u32,
             uniform_len: parts.first().map_or(0, |first| first.part.len),
         };
-        let key = engine.unwrap_key(self.home.bucket(), source.upload.seal.as_ref(), None).await?;
+        let key = engine.key_for_upkeep(self.home.bucket(), source.upload.seal.as_ref()).await?;
         let bytes = engine.open_parts(set, key.as_ref(), 0..len, ReadRoute::direct()).await?;
         let failed = Arc::new(Mutex::new(None));
         let stored = self.store_piece(place, stage, piece, as_body(bytes, failed.clone())).await;
@@ -301,7 +297,7 @@ impl BucketCopy {
             return Err(SiteError::Mismatch);
         }
         let upload = self.read_stage(place, stage).await?.ok_or(SiteError::NoStage)?.upload;
-        let key = engine.unwrap_key(self.home.bucket(), upload.seal.as_ref(), None).await?;
+        let key = engine.key_for_upkeep(self.home.bucket(), upload.seal.as_ref()).await?;
         let key = key.map(|key| key.for_part(engine.inner.runtime.entropy.as_ref()));
         let target = BodyTarget { home: self.home, asked: upload.asked, key: key.as_ref() };
         let mut taken =

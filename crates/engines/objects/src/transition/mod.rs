@@ -36,6 +36,8 @@ pub(crate) enum BodyDestination {
     Tier(DriveTier),
     /// No bytes move.
     Unchanged,
+    /// The same place, under a key.
+    Sealed,
 }
 
 /// The move of one version's body.
@@ -99,7 +101,8 @@ impl BodyMove<'_> {
     ) -> Result<bool, Failure> {
         let Self { engine, place, stored, .. } = *self;
         let _turn = engine.inner.throttle.turn(Urgency::Upkeep).await;
-        let (mut ledger, mut object) = (Ledger::new(engine.now()), stored.object.clone());
+        let mut ledger = self.ledger();
+        let mut object = stored.object.clone();
         let body = match &moved {
             MovedBody::InPlace => None,
             MovedBody::Blob(bytes) => bytes
@@ -140,7 +143,7 @@ impl BodyMove<'_> {
         match self.to {
             BodyDestination::Class(spec) => self.engine.topology().spec_for(spec, blob.len),
             BodyDestination::Tier(tier) => BlobSpec { tier, ..blob.asked },
-            BodyDestination::Unchanged => blob.asked,
+            BodyDestination::Unchanged | BodyDestination::Sealed => blob.asked,
         }
     }
 
@@ -164,13 +167,19 @@ impl BodyMove<'_> {
 
     /// A batch that commits only while the version and its bucket are as they were read.
     fn guarded_ledger(&self) -> Result<Ledger, Failure> {
-        let Self { engine, place, stored, .. } = *self;
-        let mut ledger = Ledger::new(engine.now());
+        let Self { place, stored, .. } = *self;
+        let mut ledger = self.ledger();
         ledger.bucket_unchanged(&stored.bucket)?;
         ledger.guard_unchanged(
             place.object_key(&stored.object, stored.is_head),
             Some(stored.revision),
         );
         Ok(ledger)
+    }
+
+    /// Sealing is each site's own matter, so it passes the fence of a standby.
+    fn ledger(&self) -> Ledger {
+        let ledger = Ledger::new(self.engine.now());
+        if matches!(self.to, BodyDestination::Sealed) { ledger.past_fence() } else { ledger }
     }
 }

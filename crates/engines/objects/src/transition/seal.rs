@@ -41,9 +41,7 @@ impl Engine {
     ) -> Result<Option<u64>, Failure> {
         let found = self.read_with_body(place, self.read_bucket(place.home).await?, id).await?;
         let Some(stored) = found.filter(|it| it.object.seal.is_none()) else { return Ok(None) };
-        stored.bucket.require_writable()?;
-        let change =
-            BodyMove { engine: self, place, stored: &stored, to: BodyDestination::Unchanged };
+        let change = BodyMove { engine: self, place, stored: &stored, to: BodyDestination::Sealed };
         match change.seal().await {
             Ok(is_sealed) => Ok(is_sealed.then_some(stored.object.len)),
             Err(failure) => {

@@ -118,6 +118,8 @@ pub(crate) struct Shared {
     pub(crate) repairing: AtomicBool,
     /// See [`Engine::is_adopting`].
     pub(crate) adopting: AtomicBool,
+    /// See [`Engine::use_census`].
+    pub(crate) census_source: Mutex<Option<std::sync::Weak<dyn crate::CensusSource>>>,
     /// A lost blob was replaced, so the next round of repair looks at the resting tasks too.
     pub(crate) has_refilled: AtomicBool,
     /// Copies to be deleted, because no record will ever name them.
@@ -148,6 +150,7 @@ impl Shared {
             draining: Mutex::default(),
             repairing: AtomicBool::new(false),
             adopting: AtomicBool::new(false),
+            census_source: Mutex::default(),
             has_refilled: AtomicBool::new(false),
             void,
             absences: Absences::default(),

@@ -1,7 +1,7 @@
 //! The worker `seal`: once an operator starts it, it scans all versions and seals those that were stored in plain bytes.
 //!
 //! A version may move behind the scan's position, as when it becomes current again. So passes repeat until one finds nothing to
-//! do. It rests while default encryption is off, and at a site that takes no writes.
+//! do. It rests while default encryption is off. Each site of a pair seals its own copies.
 //! Not here: sealing one version (`transition/seal.rs`).
 
 use std::ops::ControlFlow;
@@ -127,8 +127,7 @@ impl BacklogSealer {
             self.gauge.round = None;
             return Ok(Progress::Idle(POLL));
         };
-        let is_read_only = tenancy::site::refusal(&*self.engine.inner.kv).await?.is_some();
-        if is_read_only || self.engine.is_encryption_off().await? {
+        if self.engine.is_encryption_off().await? {
             self.gauge.round = None;
             return Ok(Progress::Idle(POLL));
         }
@@ -180,12 +179,7 @@ impl BacklogSealer {
             }
             Ok(None) | Err(Failure::Contended) => scan.needs_pass = true,
             Err(Failure::NoSuchBucket) => {}
-            Err(
-                failure @ (Failure::Read(_)
-                | Failure::Store(_)
-                | Failure::Damaged(_)
-                | Failure::ReadOnlySite),
-            ) => {
+            Err(failure @ (Failure::Read(_) | Failure::Store(_) | Failure::Damaged(_))) => {
                 let (bucket, key) = (place.home.bucket(), place.key);
                 tracing::warn!(%bucket, key, version = %id, %failure, "a version stays unsealed");
                 scan.failed += 1;

@@ -72,7 +72,7 @@ async fn sealed_objects_their_copies_and_parts_heal_on_new_drives() {
     replace_all_drives(&mut world);
     let found = lost(&world).await;
     assert_eq!(Vec::from_iter(found.iter().map(|it| &*it.key)), ["copy", "parts", "whole"]);
-    assert_eq!(found[1].pieces, [0..PART as u64, PART as u64..(PART + LARGE) as u64]);
+    assert_eq!(found[1].loss.lost, [0..PART as u64, PART as u64..(PART + LARGE) as u64]);
     for wrong in [bytes(LARGE, 9), bytes(LARGE - 1, 1)] {
         let refused = refill(&world, &found[2], 0, &wrong).await;
         assert!(matches!(refused, Err(RefillError::OtherBytes)), "{refused:?}");
@@ -108,7 +108,7 @@ async fn nothing_is_replaced_while_the_shards_may_return() {
     let (_, before) = record(&world, "a").await;
     let expect_offline = async |world: &World| {
         let found = lost(world).await.pop().expect("an unreadable version");
-        assert!(found.is_offline && found.pieces.is_empty());
+        assert!(found.is_offline() && found.loss.lost.is_empty());
         let outcome = refill(world, &found, 0, &content).await.expect("an answer");
         assert_eq!(outcome, RefillOutcome::Needless);
         assert_eq!(record(world, "a").await.1, before);
@@ -133,7 +133,6 @@ async fn a_record_without_a_digest_takes_no_bytes() {
     write(&world, key, object_records::Record::encode(&object)).await;
     replace_all_drives(&mut world);
     let found = lost(&world).await.pop().expect("a lost version");
-    assert!(!found.is_provable());
     assert!(matches!(refill(&world, &found, 0, &content).await, Err(RefillError::NoEvidence)));
 }
 

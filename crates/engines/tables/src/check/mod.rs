@@ -124,7 +124,14 @@ impl Checker<'_> {
         let SeenKeys::Open(keys) = &owner.keys else {
             return self.closed(&place, table.id, owner).await;
         };
-        let known = CachedTable::seen(place, table, record, keys.clone(), self.runtime.clone());
+        let seen =
+            CachedTable::seen(place.clone(), table, record, keys.clone(), self.runtime.clone());
+        let Ok(known) = seen else {
+            let message =
+                "The key that orders its items does not open. Its items were not checked.";
+            self.problem(ProblemKind::TableUnreadable, Some(&place), message);
+            return Ok(());
+        };
         let mut tallies = self.items(&known).await?;
         self.indexes(&known, &mut tallies).await?;
         self.changes(&known).await

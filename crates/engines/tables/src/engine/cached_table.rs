@@ -17,6 +17,7 @@ use super::quota::counted_bytes;
 use crate::codec;
 use crate::definition::{Definition, Index};
 use crate::error::Failure;
+use crate::schema::order::ScanOrder;
 use crate::schema::place::{Counter, Places, collection, counter, counter_in, expiry, time_in};
 use crate::schema::table::Table;
 use crate::settings::Expiry;
@@ -36,6 +37,7 @@ pub(crate) struct CachedTable {
     pub(super) key: Key,
     pub(super) revision: Revision,
     pub(super) tenant: Arc<TenantKeys>,
+    pub(super) order: ScanOrder,
     pub(super) runtime: Runtime,
     /// What is left of its throughput: those of the same table have the same.
     pub(super) buckets: Arc<Buckets>,
@@ -51,10 +53,18 @@ impl CachedTable {
         record: &Entry,
         tenant: Arc<TenantKeys>,
         runtime: Runtime,
-    ) -> Self {
-        let (key, revision) = (record.key.clone(), record.revision);
-        let (table, buckets) = (Arc::new(table), Arc::default());
-        Self { place, table, key, revision, tenant, runtime, buckets, new_items: Mutex::default() }
+    ) -> Result<Self, Failure> {
+        Ok(Self {
+            place,
+            key: record.key.clone(),
+            revision: record.revision,
+            order: ScanOrder::of(&table, &tenant)?,
+            table: Arc::new(table),
+            tenant,
+            runtime,
+            buckets: Arc::default(),
+            new_items: Mutex::default(),
+        })
     }
 
     /// Whether the next put probably creates its item.
@@ -70,14 +80,14 @@ impl CachedTable {
 
     /// Its items.
     pub(crate) fn places(&self) -> Places<'_> {
-        Places::of_table(self.table.id, &self.table.definition.keys, &self.tenant)
+        Places::of_table(self.table.id, &self.table.definition.keys, &self.order)
     }
 
     /// The entries of one of its indexes.
     pub(super) fn entries<'a>(&'a self, index: &'a Index) -> Places<'a> {
         let is_local = self.table.definition.local.iter().any(|local| local.number == index.number);
-        Places::of_index(self.table.id, index, &self.tenant)
-            .with_items(is_local && self.table.settings.is_spread)
+        Places::of_index(self.table.id, index, self.table.order_number(index), &self.order)
+            .with_items(is_local && self.table.has_entries_with_items())
     }
 
     pub(super) fn seal(&self, at: &Key, plain: &[u8]) -> Result<Vec<u8>, Failure> {

@@ -46,6 +46,7 @@ use crate::definition::Definition;
 use crate::error::{CreateError, DeleteError, Failure, UpdateTableError};
 use crate::schema::Kind;
 use crate::schema::job::{self, Job, Work};
+use crate::schema::order::ScanOrder;
 use crate::schema::place::{all_of, collection, counters, counts};
 use crate::schema::site::HIDDEN_PREFIX;
 use crate::schema::site_log::PolicyChange;
@@ -414,6 +415,7 @@ impl Inner {
         let table = Arc::new(Table::decode(&found.value).ok_or(Failure::Damaged)?);
         let tenant = self.config.keychain.of(place.owner, table.generation()).await?;
         let tenant = tenant.ok_or(Failure::NoKeys)?;
+        let order = ScanOrder::of(&table, &tenant)?;
         let mut all = self.known.lock();
         let before = all.get(place).filter(|before| before.table.id == table.id);
         let known = Arc::new(CachedTable {
@@ -423,6 +425,7 @@ impl Inner {
             key,
             revision: found.revision,
             tenant,
+            order,
             runtime: self.config.runtime.clone(),
             new_items: Mutex::default(),
         });

@@ -14,6 +14,7 @@ use super::cached_table::CachedTable;
 use super::{Engine, Inner, site};
 use crate::error::Failure;
 use crate::schema::site_log::PolicyChange;
+use crate::schema::table::Table;
 
 /// A table's policy was not read or changed.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -86,6 +87,13 @@ pub(super) fn put(
     Ok(())
 }
 
+/// The revision of a policy as clients know it. Each site counts for itself, so a copy adds a number of its own. A revision
+/// from the other site then never passes for that of another policy.
+fn shown_revision(table: &Table, stored: Revision) -> Revision {
+    let offset = if table.order.is_some() { table.id.get() >> 2 } else { 0 };
+    Revision(stored.0 + offset)
+}
+
 pub(super) fn key(table: &TableRef) -> Result<kv::Key, Failure> {
     Ok(sharing::table_key(table.owner, &table.name)?)
 }
@@ -133,12 +141,13 @@ impl Engine {
                 record.is_some_and(|record| record.policy == valid.policy)
             };
             if let Some(same) = found.filter(is_same) {
-                return Ok(Some(same.revision));
+                return Ok(Some(shown_revision(&known.table, same.revision)));
             }
             valid.put(&mut batch, known.table.id)?;
             let change = PolicyChange::Put(valid.policy.clone());
             site::forward_table(&mut batch, &known.place, &known.table, change)?;
-            Ok(kv::commit_known(&*config.kv, (config.writer)(), batch).await?)
+            let committed = kv::commit_known(&*config.kv, (config.writer)(), batch).await?;
+            Ok(committed.map(|revision| shown_revision(&known.table, revision)))
         })
         .await
     }
@@ -152,11 +161,12 @@ impl Engine {
         &self,
         proof: Authorized<GetResourcePolicy>,
     ) -> Result<(String, Revision), TablePolicyError> {
-        let (_, found, _) =
+        let (known, found, _) =
             self.inner.guarded_policy(proof.resource(), ExpectedPolicy::Any).await?;
         let found = found.ok_or(TablePolicyError::NotFound)?;
         let record = control::parse::<TablePolicy>(&found.value).ok_or(Failure::Damaged)?;
-        Ok((record.policy.shown(&*self.inner.config.kv).await?, found.revision))
+        let text = record.policy.shown(&*self.inner.config.kv).await?;
+        Ok((text, shown_revision(&known.table, found.revision)))
     }
 
     /// Removes a table's policy, and returns the revision that it had.
@@ -176,7 +186,8 @@ impl Engine {
             let Some(found) = found else { return Ok(Some(None)) };
             batch.write(Write::Delete(key(table)?));
             site::forward_table(&mut batch, &known.place, &known.table, PolicyChange::Remove)?;
-            Ok(self.inner.commit(batch).await?.then_some(Some(found.revision)))
+            let revision = shown_revision(&known.table, found.revision);
+            Ok(self.inner.commit(batch).await?.then_some(Some(revision)))
         })
         .await
     }
@@ -192,7 +203,8 @@ impl Inner {
         let (known, key) = (self.read_table(table).await?, key(table)?);
         let found = self.config.kv.get(&key).await?;
         let revision = found.as_ref().map(|found| found.revision);
-        let current = revision.map_or(ExpectedPolicy::Absent, ExpectedPolicy::At);
+        let shown = revision.map(|revision| shown_revision(&known.table, revision));
+        let current = shown.map_or(ExpectedPolicy::Absent, ExpectedPolicy::At);
         if expected != ExpectedPolicy::Any && expected != current {
             return Err(TablePolicyError::NotFound);
         }

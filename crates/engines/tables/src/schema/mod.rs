@@ -23,6 +23,7 @@
 
 pub(crate) mod change;
 pub(crate) mod job;
+pub(crate) mod order;
 pub(crate) mod place;
 pub mod site;
 pub(crate) mod site_log;

@@ -1,11 +1,11 @@
 //! Where things are among the records of a table.
 
-use keys::TenantKeys;
 use kv::{Key, KeyRange, Slices};
 use types::{Revision, TableId, Token, limits};
 
 use super::Kind;
 use super::change::Position;
+use super::order::{OrderNumber, ScanOrder};
 use crate::definition::{GLOBAL_KEYS_MAX, Index, Keys, SORT_MAX_BYTES};
 use crate::expression::{Comparison, KeyCondition, SortCondition};
 use crate::sortable::{encode_beginning, encode_value};
@@ -40,22 +40,28 @@ const COLLECTION: u8 = 2;
 pub(crate) struct Places<'a> {
     table: TableId,
     /// `None` for the table itself.
-    index: Option<u16>,
+    index: Option<OrderNumber>,
     /// Whether the entries of this local index lie in the slices of their items.
     is_with_items: bool,
     keys: &'a Keys,
-    tenant: &'a TenantKeys,
+    order: &'a ScanOrder,
 }
 
 impl<'a> Places<'a> {
     /// The items of a table with these keys.
-    pub(crate) fn of_table(table: TableId, keys: &'a Keys, tenant: &'a TenantKeys) -> Self {
-        Self { table, index: None, is_with_items: false, keys, tenant }
+    pub(crate) fn of_table(table: TableId, keys: &'a Keys, order: &'a ScanOrder) -> Self {
+        Self { table, index: None, is_with_items: false, keys, order }
     }
 
-    /// The entries of an index.
-    pub(crate) fn of_index(table: TableId, index: &'a Index, tenant: &'a TenantKeys) -> Self {
-        Self { table, index: Some(index.number), is_with_items: false, keys: &index.keys, tenant }
+    /// The entries of an index, into whose hashes the number `hashed` goes.
+    pub(crate) fn of_index(
+        table: TableId,
+        index: &'a Index,
+        hashed: u16,
+        order: &'a ScanOrder,
+    ) -> Self {
+        let numbers = OrderNumber { own: index.number, hashed };
+        Self { table, index: Some(numbers), is_with_items: false, keys: &index.keys, order }
     }
 
     /// The same for a local index of a spread table.
@@ -72,7 +78,9 @@ impl<'a> Places<'a> {
             encode_value(attributes.get(&key.name)?, &mut parts);
         }
         if let Some(item) = item {
-            parts.extend(self.tenant.partition(self.table.get(), item.as_bytes()));
+            // The item's key holds the table's id, which is another one at the other site.
+            let original = item_at(self.order.table, position_of(item));
+            parts.extend(self.order.shadow(original.as_bytes()));
         }
         Some(self.key(&parts))
     }
@@ -138,20 +146,21 @@ impl<'a> Places<'a> {
 
     /// What is in front of the partition.
     fn number(&self) -> Vec<u8> {
-        self.index.map(|index| index.to_be_bytes().to_vec()).unwrap_or_default()
+        self.index.map(|index| index.own.to_be_bytes().to_vec()).unwrap_or_default()
     }
 
     /// What stands for the partition keys, behind the number of the index. `None` when one is missing.
     fn partition<'v>(&self, values: impl Iterator<Item = Option<&'v Value>>) -> Option<Vec<u8>> {
         let mut parts = self.number();
         // Equal keys of the table and of an index are not to be seen as such.
-        let mut bytes = parts.clone();
+        let mut bytes =
+            self.index.map(|index| index.hashed.to_be_bytes().to_vec()).unwrap_or_default();
         for value in values {
             encode_value(value?, &mut bytes);
         }
-        let mut shadow = self.tenant.partition(self.table.get(), &bytes);
+        let mut shadow = self.order.shadow(&bytes);
         if self.is_with_items {
-            let of_item = self.tenant.partition(self.table.get(), &bytes[parts.len()..]);
+            let of_item = self.order.shadow(&bytes[parts.len()..]);
             shadow[0] = of_item[0] & 0xf0 | shadow[0] & 0x0f;
         }
         parts.extend(shadow);
@@ -309,7 +318,7 @@ fn build(table: TableId, kind: Kind, parts: &[u8]) -> Key {
 
 #[cfg(test)]
 mod tests {
-    use keys::Part;
+    use keys::{Part, TenantKeys};
     use runtime::SimEntropy;
     use types::AccountId;
 
@@ -330,7 +339,8 @@ mod tests {
         let head = |kind: u8| [&b"t"[..], &Token::of(&id).to_bytes()[..], &[kind], &id].concat();
 
         let keys_of_table = keys(&[("a", Text)], &[("b", Number)]);
-        let at = Places::of_table(table, &keys_of_table, &tenant).of(&item, None).expect("a key");
+        let order = ScanOrder::own(table, &tenant);
+        let at = Places::of_table(table, &keys_of_table, &order).of(&item, None).expect("a key");
         let expected = [&head(0x60)[..], &shadow(b"x\0\x01"), &[0x81, 130, 11, 0]].concat();
         assert_eq!(at.as_bytes(), expected);
         let half = |kind, parts: &[u8]| percent_before(&build(table, kind, parts));
@@ -341,7 +351,7 @@ mod tests {
         let entry = |keys| {
             let (name, projected) = ("g".to_owned(), Projected::All);
             let index = Index { name, number: 3, keys, projected, is_filling: false };
-            let entry = Places::of_index(table, &index, &tenant).of(&item, Some(&at));
+            let entry = Places::of_index(table, &index, 3, &order).of(&item, Some(&at));
             entry.expect("a key").as_bytes().to_vec()
         };
         let of_item = shadow(at.as_bytes());

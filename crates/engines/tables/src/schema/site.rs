@@ -106,6 +106,55 @@ pub struct OwnLog {
     pub base: Option<LogPosition>,
     /// A position that the standby has reported. Up to there it has this site's history, even after a restore of either.
     pub confirmed: Option<LogPosition>,
+    /// What clients would miss at the standby.
+    #[serde(default, skip_serializing_if = "StandbyTables::is_default")]
+    pub standby: StandbyTables,
+}
+
+/// Whose order of scans the tables of a standby have.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum OrderSharing {
+    /// Each site has its own, as in format 4.
+    #[default]
+    Separate,
+    /// They have the primary's. Both sites use format 5.
+    Shared,
+}
+
+impl OrderSharing {
+    /// Whether each site has its own order.
+    pub fn is_separate(&self) -> bool {
+        *self == Self::Separate
+    }
+}
+
+/// What a primary has learnt about its standby's tables.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StandbyTables {
+    /// Their order.
+    pub order: OrderSharing,
+    /// Their streams lack the commits up to this revision, which a fresh copy has brought. The highest revision stands for
+    /// a copy that is under way.
+    pub copied_through: Option<Revision>,
+}
+
+impl StandbyTables {
+    /// The same after a status of the standby.
+    #[must_use]
+    pub fn after(self, replica: &Replica) -> Self {
+        const UNDER_WAY: Option<Revision> = Some(Revision(u64::MAX));
+        let copied_through = match replica.position {
+            _ if replica.copy.is_some() => UNDER_WAY,
+            Some(position) if self.copied_through == UNDER_WAY => Some(position.through),
+            _ => self.copied_through,
+        };
+        Self { order: replica.order, copied_through }
+    }
+
+    fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// A place in the history of a primary.
@@ -128,12 +177,20 @@ pub struct Replica {
     pub unreadable: u64,
     /// The copy that will replace these tables.
     pub copy: Option<FreshCopy>,
+    /// That of the tables that clients see.
+    #[serde(default, skip_serializing_if = "OrderSharing::is_separate")]
+    pub order: OrderSharing,
 }
 
 impl Replica {
     /// Where the primary's next commits go on.
     pub fn receiving(&self) -> Option<LogPosition> {
         self.copy.as_ref().map(|copy| copy.position).or(self.position)
+    }
+
+    /// The order of the tables that receive.
+    pub fn receiving_order(&self) -> OrderSharing {
+        self.copy.as_ref().map_or(self.order, |copy| copy.order)
     }
 }
 
@@ -152,6 +209,9 @@ pub struct FreshCopy {
     pub unreadable: u64,
     /// What the tables that it replaces may have, and the primary not.
     pub unsent: Unsent,
+    /// That of the hidden tables.
+    #[serde(default, skip_serializing_if = "OrderSharing::is_separate")]
+    pub order: OrderSharing,
 }
 
 /// The next step of a [`FreshCopy`].
@@ -240,6 +300,7 @@ mod tests {
             items: 5,
             unreadable: 0,
             unsent: Unsent::After(Revision(4)),
+            order: OrderSharing::Separate,
         };
         let state = SiteState {
             mode: TableMode::Following,
@@ -249,8 +310,9 @@ mod tests {
                 floor: Revision(3),
                 base: None,
                 confirmed: None,
+                standby: StandbyTables::default(),
             }),
-            replica: Some(Replica { position: None, unreadable: 0, copy: Some(copy) }),
+            replica: Some(Replica { copy: Some(copy), ..Replica::default() }),
             ..SiteState::default()
         };
         let text = [

@@ -119,6 +119,9 @@ impl SiteEntry {
 pub(crate) struct TablePayload {
     pub(crate) table: Table,
     pub(crate) policy: PolicyChange,
+    /// The secret key of the table's order. The sender adds it, so it is never stored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) order_key: Option<String>,
 }
 
 /// What becomes of a table's resource policy.

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use tenancy::TableRef;
 use types::{AccountId, TableId, TableName, UnixMillis};
 
+use super::order::{OrderNumber, TakenOrder};
 use super::site::SiteMark;
 use crate::definition::Definition;
 use crate::error::Failure;
@@ -35,6 +36,12 @@ pub struct Table {
     /// The id by which both sites and their clients know it, unless that is `id`. Needs format 4.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) shared_id: Option<TableId>,
+    /// Set if its items are ordered like those of the other site's table.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) order: Option<TakenOrder>,
+    /// The same for the indexes that were added later.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) order_numbers: Vec<OrderNumber>,
 }
 
 fn first() -> u32 {
@@ -62,6 +69,8 @@ impl Table {
             generation: first(),
             site: None,
             shared_id: None,
+            order: None,
+            order_numbers: Vec::new(),
         }
     }
 

@@ -1,69 +1,65 @@
 //! Delivers delete markers and the removals of versions.
 
 use bucket_rules::ReplicationRule;
-use http::Method;
 use object_records::name::{NameRecord, VersionStamp};
 use object_records::replica::{ChangeCause, ReplicaState};
 use object_records::version::{Version, VersionName};
-use outbound::RequestBody;
-use s3_client::S3Error;
-use types::{UnixMillis, VersionId};
+use types::VersionId;
 
-use super::inspect::{HeadAnswer, OTHER_BYTES};
-use super::send::{NOT_STORED, OTHER_VERSION};
-use super::stored::StoredHeaders;
-use super::{Evidence, OpenLink, SendError, SendOutcome, SendReason, TargetState};
-use crate::setup::keeps_versions;
+use super::inspect::OtherContent;
+use super::{Evidence, OpenLink, SendOutcome, TargetState};
+use crate::fault::{SendError, SendRefusal};
+use crate::store::{
+    CopyPlace, HeadAnswer, StoredHeaders, TargetVersioning, VersionRemoval, VersionWrite,
+};
 use crate::target::TargetKind;
-use crate::wire;
-
-const LAST_COPY: &str = "its bytes could not be read when it was deleted here, so the target keeps what may be the last \
-    copy. Delete it there too, or bring it back with `undercroft replicate resync --revive` on that site";
+use crate::task::TaskKind;
 
 impl OpenLink {
     pub(super) async fn send_marker(
         &self,
-        key: &str,
-        marker: &Version,
+        write: VersionWrite<'_>,
         rule: &ReplicationRule,
-        reason: SendReason,
     ) -> Result<SendOutcome, SendError> {
+        let VersionWrite { key, version: marker, .. } = write;
         let kind = self.target.kind;
-        let mut request = self.write(Method::DELETE, key, marker, reason);
         // The same request twice would remove the marker from MinIO, and add a second one to other servers.
         if kind != TargetKind::Undercroft {
-            match (self.look_for(key, marker).await?, kind) {
-                (HeadAnswer::Marker(_), _) | (HeadAnswer::Absent(_), TargetKind::S3) => {
-                    return Ok(SendOutcome::Held);
+            let answer = self.look_for(key, marker).await?;
+            if let Some(proof) = self.held_marker(&answer, marker) {
+                return Ok(SendOutcome::Held(proof));
+            }
+            match answer {
+                HeadAnswer::Object(_) if kind == TargetKind::Minio => {
+                    return Err(SendRefusal::OtherVersion.into());
                 }
-                (HeadAnswer::Object(_), TargetKind::Minio) => {
-                    return Err(SendError::Impossible(OTHER_VERSION));
+                // Without versions the DELETE is a removal, which this rule does not send.
+                HeadAnswer::Object(stored) if rule.deletes != Some(true) => {
+                    self.require_lasting(&stored).await?;
+                    if !self.survives_next_write(&stored).await? {
+                        return Ok(SendOutcome::Skipped);
+                    }
                 }
-                _ => request = request.body(RequestBody::once(Default::default()), 0),
+                _ => {}
             }
         }
-        if kind == TargetKind::S3 {
-            // Without versions the DELETE is a removal, which this rule does not send.
-            if rule.deletes != Some(true) && !keeps_versions(&self.client).await? {
-                return Ok(SendOutcome::Skipped);
-            }
-            request.send().await?;
-            return Ok(SendOutcome::Held);
-        }
-        let reply = request.header("x-minio-source-deletemarker", "true").send().await?;
-        if StoredHeaders(reply.headers).is_marker() {
-            return Ok(SendOutcome::Held);
-        }
+        let reply = self.store.mark(write).await?;
         // An Undercroft answers 204 also for a marker that it has removed.
-        match self.look_for(key, marker).await? {
-            HeadAnswer::Marker(_) => Ok(SendOutcome::Held),
+        let answer = match reply.is_marker() {
+            true => HeadAnswer::Marker(reply),
+            false => self.look_for(key, marker).await?,
+        };
+        if let Some(proof) = self.held_marker(&answer, marker) {
+            return Ok(SendOutcome::Held(proof));
+        }
+        match answer {
             HeadAnswer::Absent(Some(ReplicaState::Expired)) => Ok(SendOutcome::Expired),
             HeadAnswer::Absent(Some(ReplicaState::Deleted) | None)
                 if kind == TargetKind::Undercroft =>
             {
                 Ok(SendOutcome::Deleted)
             }
-            _ => Err(SendError::Impossible(NOT_STORED)),
+            _ => Err(SendRefusal::NotStored.into()),
         }
     }
 
@@ -76,7 +72,7 @@ impl OpenLink {
         let HeadAnswer::Absent(reason) = self.look_for(key, marker).await? else { return Ok(()) };
         // Release 0.3 states no reason, and takes an expired marker only as a revival.
         let revives = reason.is_none() && self.target.kind == TargetKind::Undercroft;
-        match self.send_marker(key, marker, rule, SendReason::Scanned { revives }).await {
+        match self.send_marker(VersionWrite { key, version: marker, revives }, rule).await {
             // The marker's own delivery reports a refusal.
             Err(SendError::Target(error)) if error.status() == Some(403) => Ok(()),
             sent => sent.map(drop),
@@ -99,7 +95,7 @@ impl OpenLink {
             if held.is_none() {
                 let removed_at =
                     self.removals(key, name).await?.pop().and_then(|it| it.first_removed_at());
-                self.delete_version(key, name, None, removed_at).await?;
+                self.store.remove(VersionRemoval { key, name, stamp: None, removed_at }).await?;
             }
             return Ok(());
         }
@@ -116,7 +112,10 @@ impl OpenLink {
                 HeadAnswer::Absent(reason) => reason.is_some(),
             };
             if is_meant {
-                self.delete_version(key, name, record.stamp, record.first_removed_at()).await?;
+                let removed_at = record.first_removed_at();
+                self.store
+                    .remove(VersionRemoval { key, name, stamp: record.stamp, removed_at })
+                    .await?;
             }
         }
         Ok(())
@@ -129,9 +128,10 @@ impl OpenLink {
                 continue;
             };
             let etag = record.stamp.and_then(|stamp| stamp.etag);
-            let is_copy = etag.is_some_and(|etag| stored.matches_etag(etag) != Some(false));
+            let is_copy =
+                etag.is_some_and(|etag| stored.content().matches_etag(etag) != Some(false));
             if is_copy && stored.state() != Some(ReplicaState::Lost) {
-                return Err(SendError::Impossible(LAST_COPY));
+                return Err(SendRefusal::LastCopy.into());
             }
         }
         Ok(())
@@ -149,12 +149,19 @@ impl OpenLink {
         if name == VersionName::Null && !stored.has_date(object.last_modified) {
             return Ok(());
         }
-        let content = Box::pin(self.compare_content(key, object, &stored, Evidence::Bytes)).await?;
-        if content != TargetState::Other(OTHER_BYTES) {
+        let content = Box::pin(self.compare_content(
+            CopyPlace::ours(key, name),
+            object,
+            &stored,
+            Evidence::Bytes,
+        ))
+        .await?;
+        if content != TargetState::Other(OtherContent::Bytes) {
             return Ok(());
         }
         let stamp = (name == VersionName::Null).then(|| VersionStamp::of(version));
-        Ok(self.delete_version(key, name, stamp, object.replication.revived_at).await?)
+        let removed_at = object.replication.revived_at;
+        Ok(self.store.remove(VersionRemoval { key, name, stamp, removed_at }).await?)
     }
 
     /// The removals of versions of this name since the rule of `key` sends removals.
@@ -166,31 +173,9 @@ impl OpenLink {
         Ok(records.into_iter().map(|(record, _)| record).collect())
     }
 
-    async fn delete_version(
-        &self,
-        key: &str,
-        name: VersionName,
-        stamp: Option<VersionStamp>,
-        removed_at: Option<UnixMillis>,
-    ) -> Result<(), S3Error> {
-        let kind = self.target.kind;
-        let mut request =
-            wire::as_replica(self.client.object(Method::DELETE, key), &kind.spell(name));
-        if let Some(stamp) = stamp.filter(|_| kind == TargetKind::Undercroft) {
-            request = wire::with_stamp(request, stamp);
-        }
-        if let Some(at) = removed_at.filter(|_| kind == TargetKind::Undercroft) {
-            request = request.header("x-undercroft-removed-at", wire::date_text(at));
-        }
-        match request.send().await {
-            Err(error) if ["NoSuchKey", "NoSuchVersion"].contains(&error.code()) => Ok(()),
-            reply => reply.map(drop),
-        }
-    }
-
     /// Gives a target without our ids the state of a key from which the version `removed` has gone.
     async fn send_current_state(&self, key: &str, removed: VersionName) -> Result<(), SendError> {
-        if self.confuses(key).await? {
+        if self.store.confuses(key).await? {
             return Ok(());
         }
         let head = self.read(key, None).await?;
@@ -198,8 +183,7 @@ impl OpenLink {
         if let Some(head) = &head {
             match self.rule_for(key, &head.version) {
                 Some(rule) if rule.covers(head.version.replication().written_under) => {
-                    let reason = SendReason::Scanned { revives: false };
-                    return Box::pin(self.send(key, head, rule, reason)).await.map(drop);
+                    return Box::pin(self.send(key, head, rule, TaskKind::Scanned)).await.map(drop);
                 }
                 // A version from before an `--only-new` rule stays here.
                 Some(_) => {}
@@ -211,11 +195,11 @@ impl OpenLink {
             return Ok(());
         };
         let current = head.as_ref().and_then(|head| head.version.object());
-        if current.is_some_and(|object| stored.matches_bytes(object) != Some(false)) {
+        if current.is_some_and(|object| stored.content().matches(object) != Some(false)) {
             return Ok(());
         }
         if self.is_removed_copy(key, removed, &stored, unsent_marker).await? {
-            self.client.object(Method::DELETE, key).send().await?;
+            self.store.delete_current(key).await?;
         }
         Ok(())
     }
@@ -235,7 +219,7 @@ impl OpenLink {
         let mut is_in_doubt = false;
         for record in self.removals(key, removed).await?.iter().filter(|it| it.id > last_kept) {
             let matches = match record.stamp.map(|stamp| stamp.etag) {
-                Some(Some(etag)) => stored.matches_etag(etag),
+                Some(Some(etag)) => stored.content().matches_etag(etag),
                 Some(None) => Some(false),
                 // Release 0.3 notes no stamp.
                 None => None,
@@ -255,11 +239,11 @@ impl OpenLink {
             return Ok(false);
         }
         // With versions, a wrong DELETE only adds a marker.
-        if keeps_versions(&self.client).await? {
+        if self.store.versioning().await? != TargetVersioning::Off
+            && self.survives_next_write(stored).await?
+        {
             return Ok(true);
         }
-        Err(SendError::Impossible(
-            "the target's object may be another than the deleted version, so it was kept: check it there",
-        ))
+        Err(SendRefusal::DoubtfulRemoval.into())
     }
 }

@@ -1,22 +1,22 @@
 //! Stores a later version under its id, as if the target had sent it as a replica. Its ETag or its checksum must prove
 //! the bytes.
 
-use http::Method;
+use copy_verdict::{BodyDigests, ReadableCopy};
+use object_records::seal::KmsOptions;
 use objects::{
     ChecksumAlgorithm, ChecksumKind, ChecksumValue, CompleteError, CompleteRequest, CompletedPart,
-    DeclaredChecksum, DeclaredDigests, DeclaredValue, Etag, Failure, NewUpload, PartRequest,
-    PutError, PutRequest, ReplicaError, StoredChecksum, UploadError, WriteOptions,
+    DeclaredChecksum, DeclaredDigests, DeclaredValue, EncryptionRequest, Etag, Failure, NewUpload,
+    ObjectHeaders, PartRequest, PutError, PutRequest, ReplicaError, StoredChecksum, UploadError,
+    WriteOptions,
 };
 use s3_client::S3Error;
 use types::{PartNumber, UploadId};
 
 use super::later::LaterVersion;
-use super::refill::content_len;
-use super::{OpenLink, SendError};
+use super::{OpenLink, RehearsalDepth};
+use crate::fault::{SendError, SendRefusal};
 use crate::handle::SourceProof;
-
-const UNPROVEN: &str = "the target's bytes do not match its ETag or its checksum";
-const REFUSED: &str = "this site refuses its size or its parts";
+use crate::store::{CopyPlace, Download, KMS_KEY_METADATA, ReadSpan};
 
 /// One attempt to fetch an object.
 struct ObjectFetch<'a> {
@@ -46,6 +46,21 @@ impl OpenLink {
             stored => stored,
         }
     }
+
+    /// Reads and verifies an object as [`Self::fetch`] does, and stores nothing. `None` for a delete marker.
+    pub(crate) async fn rehearse_fetch(
+        &self,
+        later: &LaterVersion,
+        depth: RehearsalDepth,
+    ) -> Result<Option<ReadableCopy>, SendError> {
+        let Some(etag) = later.source.etag else { return Ok(None) };
+        let checksum = later.stored.checksum().filter(|it| it.kind == ChecksumKind::FullObject);
+        let md5 = (etag.parts == 0 && checksum.is_none()).then_some(etag.md5);
+        let digests = BodyDigests { len: later.len, md5, checksum: checksum.map(|it| it.value) };
+        let place = CopyPlace::ours(later.key.as_str(), later.source.name);
+        let proof = self.rehearse_read(place, 0..later.len, later.len, digests, depth).await?;
+        Ok(Some(proof.ok_or(SendRefusal::UnprovenBytes)?))
+    }
 }
 
 impl ObjectFetch<'_> {
@@ -57,7 +72,16 @@ impl ObjectFetch<'_> {
     fn options(&self) -> WriteOptions {
         let mut lock = self.later.stored.lock();
         lock.legal_hold.take_if(|is_on| !*is_on);
+        let encryption = match self.later.stored.object_headers().user.remove(KMS_KEY_METADATA) {
+            Some(key_id) => EncryptionRequest::Named(KmsOptions {
+                key_id,
+                context: String::new(),
+                has_bucket_key: false,
+            }),
+            None => EncryptionRequest::BucketDefault,
+        };
         WriteOptions {
+            encryption,
             tags: Some(self.later.tags.clone()),
             lock,
             replica: Some(Box::new(self.later.source)),
@@ -65,8 +89,15 @@ impl ObjectFetch<'_> {
         }
     }
 
-    fn get(&self) -> s3_client::S3Request {
-        self.link.reading(Method::GET, self.later.key.as_str(), self.later.source.name)
+    fn headers(&self) -> ObjectHeaders {
+        let mut headers = self.later.stored.object_headers();
+        headers.user.remove(KMS_KEY_METADATA);
+        headers
+    }
+
+    async fn get(&self, span: ReadSpan) -> Result<Download, S3Error> {
+        let place = CopyPlace::ours(self.later.key.as_str(), self.later.source.name);
+        self.link.store.read(place, span).await
     }
 
     async fn put_whole(&self) -> Result<(), SendError> {
@@ -79,18 +110,18 @@ impl ObjectFetch<'_> {
         let md5 = checksum.is_none().then_some(self.etag.md5);
         let request = PutRequest {
             len: later.len,
-            headers: later.stored.object_headers(),
+            headers: self.headers(),
             class: None,
             digests: DeclaredDigests { md5, checksum },
             conditions: Default::default(),
-            body: link.downloaded(self.get().open().await?),
+            body: link.downloaded(self.get(ReadSpan::Whole).await?),
             options: self.options(),
         };
         match link.engine.put_object(proof.for_replica(&later.key).into_write(), request).await {
             Ok(_) => Ok(()),
             Err(PutError::Failure(failure)) => Err(failure.into()),
-            Err(PutError::Digest(_)) => Err(SendError::Impossible(UNPROVEN)),
-            Err(_) => Err(SendError::Impossible(REFUSED)),
+            Err(PutError::Digest(_)) => Err(SendRefusal::UnprovenBytes.into()),
+            Err(_) => Err(SendRefusal::RefusedHere.into()),
         }
     }
 
@@ -106,7 +137,7 @@ impl ObjectFetch<'_> {
     async fn put_in_parts(&self) -> Result<(), SendError> {
         let Self { link, proof, later, .. } = *self;
         let new = NewUpload {
-            headers: later.stored.object_headers(),
+            headers: self.headers(),
             checksum: self.checksum_of_parts().map(|it| (it.value.algorithm(), it.kind)),
             options: self.options(),
             ..NewUpload::default()
@@ -126,7 +157,7 @@ impl ObjectFetch<'_> {
         let parts = self.put_parts(upload).await?;
         let checksum = self.checksum_of_parts().map(|it| it.value.clone());
         if checksum.is_none() && !has_etag(&parts, self.etag) {
-            return Err(SendError::Impossible(UNPROVEN));
+            return Err(SendRefusal::UnprovenBytes.into());
         }
         let declared_len = Some(later.len);
         let request = CompleteRequest { parts, checksum, declared_len, ..Default::default() };
@@ -134,8 +165,8 @@ impl ObjectFetch<'_> {
         match link.engine.complete_upload(writer, upload, request).await {
             Ok(_) => Ok(()),
             Err(CompleteError::Failure(failure)) => Err(failure.into()),
-            Err(CompleteError::Mismatch) => Err(SendError::Impossible(UNPROVEN)),
-            Err(_) => Err(SendError::Impossible(REFUSED)),
+            Err(CompleteError::Mismatch) => Err(SendRefusal::UnprovenBytes.into()),
+            Err(_) => Err(SendRefusal::RefusedHere.into()),
         }
     }
 
@@ -144,14 +175,13 @@ impl ObjectFetch<'_> {
         let mut parts = Vec::new();
         let mut fetched_bytes = 0;
         for number in (1..).map_while(PartNumber::new) {
-            let reply = match self.get().query("partNumber", &number.get().to_string()).open().await
-            {
+            let reply = match self.get(ReadSpan::Part(number)).await {
                 // The numbers may have gaps. MinIO keeps some objects in fewer parts than their ETag names.
                 Err(error) if error.status() == Some(416) && fetched_bytes < later.len => continue,
                 Err(error) if error.status() == Some(416) => break,
                 reply => reply?,
             };
-            let len = content_len(&reply).ok_or(S3Error::Malformed)?;
+            let len = reply.len.ok_or(S3Error::Malformed)?;
             let checksum = self.checksum_of_parts().map(|it| DeclaredChecksum {
                 algorithm: it.value.algorithm(),
                 value: DeclaredValue::None,
@@ -174,7 +204,7 @@ impl ObjectFetch<'_> {
 fn of_upload(error: UploadError) -> SendError {
     match error {
         UploadError::Failure(failure) => failure.into(),
-        _ => SendError::Impossible(REFUSED),
+        _ => SendRefusal::RefusedHere.into(),
     }
 }
 

@@ -1,23 +1,20 @@
 //! Reads what the target holds of one version. It writes nothing.
 
-use bytes::Bytes;
-use futures::StreamExt as _;
-use http::{Method, StatusCode};
+use copy_verdict::{BodyDigests, CopyDoubt, ReadableCopy};
+use futures::{StreamExt as _, TryStreamExt as _};
 use object_records::name::{REMOVED_KEPT_DAYS, VersionStamp};
 use object_records::object::Object;
 use object_records::replica::ReplicaState;
 use object_records::version::{Version, VersionName};
-use objects::{ExportedVersion, Failure, Tags};
-use s3_client::{S3Error, S3Request};
+use objects::Tags;
+use s3_client::S3Error;
 
-use super::stored::StoredHeaders;
-use super::{OpenLink, SendError};
+use super::OpenLink;
+use crate::fault::{SendError, SendRefusal};
+use crate::store::{CopyPlace, HeadAnswer, HeadQuestion, ReadSpan, StoredHeaders};
 use crate::target::TargetKind;
 
 pub(super) const ITS_TAGS: &str = "its tags";
-pub(super) const OTHER_BYTES: &str = "other bytes";
-pub(super) const CONFUSED_KEY: &str =
-    "never sent: the target takes its key for another, so rename it";
 const DAY_S: u64 = 24 * 3600;
 
 /// The most that a comparison reads.
@@ -25,23 +22,25 @@ const DAY_S: u64 = 24 * 3600;
 pub(crate) enum Evidence {
     /// No bodies.
     Headers,
-    /// Both bodies, where the ETags prove nothing.
+    /// Both bodies where the ETags prove nothing, and the last byte where the target does not ask its drives.
     Bytes,
 }
 
 /// The state of one version at the target.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum TargetState {
     /// The target holds it with its tags and its lock.
-    Holds,
+    Holds(ReadableCopy),
     /// The same, but it cannot store the named property.
-    HoldsWithout(&'static str),
+    HoldsWithout(ReadableCopy, String),
     /// No header differs, but only [`Evidence::Bytes`] can compare the bytes.
     Unproven,
-    /// It has the bytes, with this difference in the tags or the lock.
+    /// Its examination has failed, with this cause.
+    Unexamined(String),
+    /// It has the version, with this difference in the tags or the lock.
     Stale(&'static str),
     /// It has another version in its place, with this difference.
-    Other(&'static str),
+    Other(OtherContent),
     /// It has the version's record, has lost its bytes, and would take them.
     Lost,
     /// It lacks the version, and would refuse it if it had removed it.
@@ -54,12 +53,21 @@ pub(crate) enum TargetState {
     Missing,
 }
 
-/// The target's answer to HEAD.
-pub(super) enum HeadAnswer {
-    Object(StoredHeaders),
-    Marker(StoredHeaders),
-    /// With the reason, if the target states one.
-    Absent(Option<ReplicaState>),
+/// The way in which the target's version is another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum OtherContent {
+    #[error("other size or ETag")]
+    Digest,
+    #[error("other headers or metadata")]
+    Headers,
+    #[error("other bytes")]
+    Bytes,
+    #[error("marker missing at the target")]
+    NoMarker,
+    #[error("a marker at the target")]
+    Marker,
+    #[error("{}", SendRefusal::ConfusedKey)]
+    ConfusedKey,
 }
 
 impl OpenLink {
@@ -67,44 +75,45 @@ impl OpenLink {
     pub(crate) async fn inspect(
         &self,
         key: &str,
-        found: &ExportedVersion,
+        version: &Version,
         evidence: Evidence,
     ) -> Result<TargetState, SendError> {
-        let version = &found.version;
-        if self.confuses(key).await? {
-            return Ok(TargetState::Other(CONFUSED_KEY));
+        if self.store.confuses(key).await? {
+            return Ok(TargetState::Other(OtherContent::ConfusedKey));
         }
-        Ok(match (self.look_for(key, version).await?, version.object()) {
-            (HeadAnswer::Object(stored), Some(object)) => {
-                match stored.loss_of(object) {
-                    Some(ReplicaState::Lost) => return Ok(TargetState::Lost),
-                    Some(_) => return Err(SendError::TargetUnreadable),
-                    None => {}
-                }
-                let content =
-                    Box::pin(self.compare_content(key, object, &stored, evidence)).await?;
-                if let TargetState::Other(_) = content {
-                    return Ok(content);
-                }
-                Box::pin(self.compare_settings(key, object, &stored)).await?.unwrap_or(content)
-            }
-            (HeadAnswer::Object(_), None) => TargetState::Other("marker missing at the target"),
-            (HeadAnswer::Marker(_), Some(_)) => TargetState::Other("a marker at the target"),
-            (HeadAnswer::Marker(_), None) => TargetState::Holds,
-            (HeadAnswer::Absent(_), None) if !self.keeps_ids() => TargetState::Holds,
-            (HeadAnswer::Absent(reason), _) => self.judge_absence(version, reason),
-        })
+        let answer = self.look_for(key, version).await?;
+        let Some(object) = version.object() else {
+            return Ok(match (self.held_marker(&answer, version), answer) {
+                (Some(copy), _) => TargetState::Holds(copy),
+                (None, HeadAnswer::Absent(reason)) => self.judge_absence(version, reason),
+                (None, _) => TargetState::Other(OtherContent::NoMarker),
+            });
+        };
+        let stored = match answer {
+            HeadAnswer::Object(stored) => stored,
+            HeadAnswer::Marker(_) => return Ok(TargetState::Other(OtherContent::Marker)),
+            HeadAnswer::Absent(reason) => return Ok(self.judge_absence(version, reason)),
+        };
+        let place = CopyPlace::ours(key, version.name());
+        let content = Box::pin(self.compare_content(place, object, &stored, evidence)).await?;
+        if matches!(content, TargetState::Other(_) | TargetState::Lost) {
+            return Ok(content);
+        }
+        self.require_lasting(&stored).await?;
+        Box::pin(self.compare_settings(place, object, &stored, content)).await
     }
 
-    /// Whether a request for `key` would reach another key of the target. Only an odd key costs a request.
-    pub(super) async fn confuses(&self, key: &str) -> Result<bool, S3Error> {
-        if self.keeps_ids() || !s3_client::is_foldable(key) {
-            return Ok(false);
-        }
-        match self.client.bucket(Method::GET).query("versioning", "").send().await {
-            Err(error) if error.is_unsupported() => Ok(false),
-            reply => Ok(s3_client::folds_keys(&reply?.headers)),
-        }
+    /// The proof that the target holds `marker`. One without our ids does so by having no current object.
+    pub(super) fn held_marker(
+        &self,
+        answer: &HeadAnswer,
+        marker: &Version,
+    ) -> Option<ReadableCopy> {
+        let answer = match answer {
+            HeadAnswer::Absent(_) if !self.keeps_ids() => copy_verdict::ReplicaAnswer::Marker,
+            answer => answer.as_replica(),
+        };
+        answer.verdict(marker).readable()
     }
 
     fn judge_absence(&self, version: &Version, reason: Option<ReplicaState>) -> TargetState {
@@ -118,16 +127,6 @@ impl OpenLink {
             _ if remembers_removal => TargetState::Lacks,
             _ => TargetState::Missing,
         }
-    }
-
-    /// A request that reads a version.
-    pub(super) fn reading(&self, method: Method, key: &str, name: VersionName) -> S3Request {
-        let request = self.with_origin(self.request(method, key, name));
-        if self.keeps_ids() {
-            // MinIO would otherwise ask its own targets, and this site may be one of them.
-            return request.header("x-minio-source-proxy-request", "false");
-        }
-        request
     }
 
     pub(super) async fn look_for(
@@ -145,54 +144,52 @@ impl OpenLink {
         name: VersionName,
         stamp: Option<VersionStamp>,
     ) -> Result<HeadAnswer, S3Error> {
-        let mut request = self.reading(Method::HEAD, key, name);
-        if let Some(stamp) = stamp.filter(|_| self.target.kind == TargetKind::Undercroft) {
-            request = request.header(ReplicaState::HEADER, stamp.to_string());
-        }
-        let reply = request.answer().await?;
-        let stored = StoredHeaders(reply.headers);
-        // MinIO omits the header for a null marker.
-        let is_marker = stored.is_marker() || self.target.kind == TargetKind::Minio;
-        match reply.status {
-            StatusCode::NOT_FOUND => Ok(HeadAnswer::Absent(stored.state())),
-            StatusCode::METHOD_NOT_ALLOWED if is_marker => Ok(HeadAnswer::Marker(stored)),
-            // A proxy that refuses the method, or answers with a page of its own, proves nothing.
-            status if !status.is_success() || stored.text("etag").is_empty() => {
-                Err(S3Error::Malformed)
-            }
-            _ => Ok(HeadAnswer::Object(stored)),
-        }
+        let question = HeadQuestion { stamp, ..HeadQuestion::default() };
+        self.store.head(CopyPlace::ours(key, name), question).await
     }
 
-    /// Compares what never changes in a version. Returns `Holds`, `Unproven` or `Other`.
+    /// Compares what never changes in a version. Returns `Holds`, `HoldsWithout`, `Unproven`, `Lost` or `Other`.
     pub(super) async fn compare_content(
         &self,
-        key: &str,
+        place: CopyPlace<'_>,
         object: &Object,
         stored: &StoredHeaders,
         evidence: Evidence,
     ) -> Result<TargetState, SendError> {
-        let name = object.lineage.name(object.version);
-        let has_bytes = stored.matches_bytes(object);
+        let content = stored.content();
+        let described = content.verdict(object);
         let keeps_etags = self.target.kind == TargetKind::Undercroft;
-        if has_bytes == Some(false) || (has_bytes.is_none() && keeps_etags) {
-            return Ok(TargetState::Other("other size or ETag"));
+        match content.matches(object) {
+            Some(true) if described.is_lost() => return Ok(TargetState::Lost),
+            Some(true) if described.doubt() == Some(CopyDoubt::DrivesOffline) => {
+                return Err(SendError::TargetUnreadable);
+            }
+            Some(true) => {}
+            None if !keeps_etags => {}
+            Some(false) | None => return Ok(TargetState::Other(OtherContent::Digest)),
         }
         // Only a write of this version gives an object its id, or its date and its ETag.
+        let name = object.lineage.name(object.version);
         let is_identical = self.keeps_ids()
             && (name != VersionName::Null || stored.has_date(object.last_modified));
-        if !is_identical && !stored.has_headers(&object.headers) {
-            return Ok(TargetState::Other("other headers or metadata"));
+        let other_header = stored.other_header(&object.headers);
+        if !is_identical && other_header.is_some() {
+            return Ok(TargetState::Other(OtherContent::Headers));
         }
-        if has_bytes.is_some() && !self.distrusts_etag(object) {
-            return Ok(TargetState::Holds);
-        }
-        if evidence == Evidence::Headers {
-            return Ok(TargetState::Unproven);
-        }
-        let get = self.reading(Method::GET, key, name);
-        let is_same = Box::pin(self.has_same_bytes(key, object, get)).await?;
-        Ok(if is_same { TargetState::Holds } else { TargetState::Other(OTHER_BYTES) })
+        let copy = match (described.readable().filter(|_| !self.distrusts_etag(object)), evidence) {
+            (Some(copy), Evidence::Headers) => Some(copy),
+            (Some(copy), Evidence::Bytes) if keeps_etags => Some(copy),
+            (Some(copy), Evidence::Bytes) => self.read_last_byte(place, object, copy).await?,
+            (None, Evidence::Headers) => return Ok(TargetState::Unproven),
+            (None, Evidence::Bytes) => Box::pin(self.compare_bytes(place, object)).await?,
+        };
+        Ok(match (copy, other_header) {
+            (Some(copy), None) => TargetState::Holds(copy),
+            (Some(copy), Some(name)) => {
+                TargetState::HoldsWithout(copy, format!("its header `{name}`"))
+            }
+            (None, _) => TargetState::Other(OtherContent::Bytes),
+        })
     }
 
     /// A repair imports a version again, with other bytes under the same id and ETag. A target that stores our ETags
@@ -201,61 +198,76 @@ impl OpenLink {
         self.keeps_ids() && object.replication.revived_at.is_some()
     }
 
-    /// Whether `get` returns the bytes of `object`.
-    pub(super) async fn has_same_bytes(
+    /// Other servers answer a HEAD from their records, also when their drives have lost the bytes.
+    async fn read_last_byte(
         &self,
-        key: &str,
+        place: CopyPlace<'_>,
         object: &Object,
-        get: S3Request,
-    ) -> Result<bool, SendError> {
-        let name = object.lineage.name(object.version);
-        let Some(source) = &self.source else { return Ok(false) };
-        let Some(mut own) = self.engine.export_bytes(source, key, name, 0..object.len).await?
-        else {
-            return Ok(false);
+        described: ReadableCopy,
+    ) -> Result<Option<ReadableCopy>, S3Error> {
+        let Some(last) = object.len.checked_sub(1) else { return Ok(Some(described)) };
+        let download = match self.store.read(place, ReadSpan::Range(last..object.len)).await {
+            // An archive serves no byte without a restore.
+            Err(error) if error.code() == "InvalidObjectState" => return Ok(Some(described)),
+            download => download?,
         };
-        let mut theirs = get.open().await?.into_body();
-        let mut expected = Bytes::new();
-        let mut compared = 0;
-        while let Some(mut found) = theirs.next_chunk().await.map_err(S3Error::from)? {
-            while !found.is_empty() {
-                if expected.is_empty() {
-                    let Some(piece) = own.next().await else { return Ok(false) };
-                    expected = piece.map_err(Failure::Read)?;
-                }
-                let common = found.len().min(expected.len());
-                if found.split_to(common) != expected.split_to(common) {
-                    return Ok(false);
-                }
-                compared += common as u64;
-            }
-        }
-        Ok(compared == object.len)
+        // A server may ignore the range.
+        let len = download.len.filter(|len| *len == object.len).unwrap_or(1);
+        let expected = BodyDigests { len, ..BodyDigests::default() };
+        let read = copy_verdict::read_whole(download.bytes, &expected).await?;
+        Ok(described.verdict().and(read).readable())
     }
 
-    /// The difference in the lock or the tags, if there is one. The target may have a longer retention, by its default.
+    /// `None` if the copy has other bytes, or the version is gone here.
+    pub(super) async fn compare_bytes(
+        &self,
+        place: CopyPlace<'_>,
+        object: &Object,
+    ) -> Result<Option<ReadableCopy>, SendError> {
+        let Some(own) = self.bytes_of(place.key, object.lineage.name(object.version)) else {
+            return Ok(None);
+        };
+        let Some(own) = own.read(0..object.len).await? else { return Ok(None) };
+        let theirs = self.store.read(place, ReadSpan::Whole).await?.bytes;
+        let own = own.map_err(SendError::from).boxed();
+        let theirs = theirs.map_err(SendError::from).boxed();
+        Ok(copy_verdict::compare_bytes(own, theirs).await?.readable())
+    }
+
+    /// Adds the lock and the tags to the state of the `content`. The target may have a longer retention, by its default.
     async fn compare_settings(
         &self,
-        key: &str,
+        place: CopyPlace<'_>,
         object: &Object,
         stored: &StoredHeaders,
-    ) -> Result<Option<TargetState>, S3Error> {
+        content: TargetState,
+    ) -> Result<TargetState, SendError> {
         let lock = stored.lock();
         let has_own_hold = lock.legal_hold == Some(true) && object.lock.legal_hold != Some(true);
         if has_own_hold || !lock.covers(&object.lock, self.clock.now()) {
-            return Ok(Some(TargetState::Stale("other lock")));
+            return Ok(TargetState::Stale("other lock"));
         }
-        if object.tags.is_empty() && !stored.has_tags() {
-            return Ok(None);
-        }
-        let request = self.request(Method::GET, key, object.lineage.name(object.version));
-        let tags = match request.tags().await {
-            Err(error) if error.is_unsupported() => {
-                return Ok(Some(TargetState::HoldsWithout(ITS_TAGS)));
+        match (self.has_tags(place, object, stored).await, content) {
+            (Ok(false), _) => Ok(TargetState::Stale("other tags")),
+            (Err(error), _) if !error.is_unsupported() => Err(error.into()),
+            (Err(_), TargetState::Holds(copy)) => {
+                Ok(TargetState::HoldsWithout(copy, ITS_TAGS.to_owned()))
             }
-            tags => tags?,
-        };
-        Ok((trimmed(&tags) != trimmed(&object.tags)).then_some(TargetState::Stale("other tags")))
+            (_, content) => Ok(content),
+        }
+    }
+
+    /// Whether the copy that `stored` describes has the tags of `object`. It asks only if either has any.
+    pub(super) async fn has_tags(
+        &self,
+        place: CopyPlace<'_>,
+        object: &Object,
+        stored: &StoredHeaders,
+    ) -> Result<bool, S3Error> {
+        if object.tags.is_empty() && stored.tag_count() == 0 {
+            return Ok(true);
+        }
+        Ok(trimmed(&self.store.tags(place).await?) == trimmed(&object.tags))
     }
 }
 

@@ -1,19 +1,31 @@
 //! Finds the versions that this site wrote after the backup from which it was restored. It only reads.
 //!
-//! Such a version is one that the target has got from this bucket, and that this site neither holds nor has removed.
-//! `restored.rs` decides about a version whose removal may have left no record.
+//! Such a version is one that the target has got from this bucket, and that this site neither holds nor has removed. Its date
+//! proves nothing, because an import keeps an old one. Where the records cannot tell, the version is reported as doubtful.
 
-use http::Method;
 use object_records::replica::{ReplicaSource, ReplicaState};
 use object_records::version::{self, VersionName};
 use objects::{Etag, Failure, Tags, VersionStamp};
 use s3_client::{RemotePage, RemoteVersion, S3Error, VersionQuery};
 use types::{ObjectKey, UnixMillis};
 
-use super::restored::{AbsenceCause, absence_cause};
-use super::stored::StoredHeaders;
-use super::{OpenLink, SendError};
+use super::OpenLink;
+use super::restored::{lost_span_of, would_remember_removal};
+use crate::fault::SendError;
+use crate::store::{CopyPlace, HeadAnswer, HeadQuestion, StoredHeaders};
 use crate::target::TargetKind;
+
+const TOO_OLD: &str = "too old to fetch";
+const OTHER_ORIGIN: &str = "sent by another bucket";
+
+/// The writer of a version at the target.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum VersionOrigin {
+    ThisBucket,
+    /// A link of a bucket with another id, which may be a predecessor of this one.
+    OtherBucket,
+    Client,
+}
 
 /// A version that a fetch brings back.
 pub(crate) struct LaterVersion {
@@ -28,8 +40,8 @@ pub(crate) struct LaterVersion {
 /// The meaning of one of the target's versions for this site.
 pub(crate) enum RemoteFinding {
     Later(Box<LaterVersion>),
-    /// This site lacks it, and may have deleted it long ago.
-    TooOld,
+    /// This site lacks it, and cannot tell whether it should have it, for this reason.
+    Doubtful(&'static str),
     /// This site holds it, has removed it, or never had it.
     Settled,
 }
@@ -41,7 +53,7 @@ impl OpenLink {
         after: Option<(String, String)>,
     ) -> Result<RemotePage, S3Error> {
         let query = VersionQuery { prefix: self.prefix(), after, ..VersionQuery::default() };
-        self.client.list_versions(&query).await
+        self.store.list(&query).await
     }
 
     pub(crate) async fn judge_remote(
@@ -61,58 +73,61 @@ impl OpenLink {
             Ok(_) | Err(Failure::Replica(_)) => return Ok(RemoteFinding::Settled),
             Err(failure) => return Err(failure.into()),
         }
-        match absence_cause(&self.lost_spans, stamp.date, self.clock.now()) {
-            AbsenceCause::Restore => {}
-            AbsenceCause::Deletion => return Ok(RemoteFinding::Settled),
-            AbsenceCause::Unknown => return Ok(RemoteFinding::TooOld),
-        }
-        let head = self.reading(Method::HEAD, &listed.key, name);
-        let reply = head.header("x-amz-checksum-mode", "ENABLED").answer().await?;
-        let stored = StoredHeaders(reply.headers);
-        if reply.status == http::StatusCode::NOT_FOUND || !self.has_sent(name, &stored) {
+        let place = CopyPlace::ours(&listed.key, name);
+        let question = HeadQuestion { stamp: None, wants_checksum: true };
+        let (HeadAnswer::Object(stored) | HeadAnswer::Marker(stored)) =
+            self.store.head(place, question).await?
+        else {
             return Ok(RemoteFinding::Settled);
-        }
+        };
+        let created = proof.resource().created_at;
+        // A bucket that was created again after the restore has another id than the one that it stands for.
+        let is_successor = self.lost_spans.last().is_some_and(|span| created >= span.until_ms);
+        let doubt = match self.origin_of(name, &stored) {
+            VersionOrigin::Client => return Ok(RemoteFinding::Settled),
+            VersionOrigin::OtherBucket if !is_successor => {
+                match lost_span_of(&self.lost_spans, stamp.date) {
+                    Some(_) => Some(OTHER_ORIGIN),
+                    None => return Ok(RemoteFinding::Settled),
+                }
+            }
+            _ if would_remember_removal(
+                &self.lost_spans,
+                stamp.date,
+                created,
+                self.clock.now(),
+            ) =>
+            {
+                None
+            }
+            _ => Some(TOO_OLD),
+        };
         let mut tags = Tags::new();
         // A HEAD omits the tags and the lock for a key that may not read them. Only these requests are refused.
         if !listed.is_marker {
-            tags = self.request(Method::GET, &listed.key, name).tags().await?;
-            self.require_readable_lock(&listed.key, name).await?;
+            tags = self.store.tags(place).await?;
         }
         let rule = self.rules.deciding(&listed.key, &tags).pop();
         if !rule.is_some_and(|rule| !listed.is_marker || rule.sends_markers()) {
             return Ok(RemoteFinding::Settled);
+        }
+        if let Some(doubt) = doubt {
+            return Ok(RemoteFinding::Doubtful(doubt));
+        }
+        if !listed.is_marker
+            && *self.may_lock.get_or_try_init(|| self.store.may_have_lock()).await?
+        {
+            self.store.require_visible_lock(place).await?;
         }
         let source = ReplicaSource::stamped(name, stamp);
         let later = LaterVersion { key, source, len: listed.size, stored, tags };
         Ok(RemoteFinding::Later(Box::new(later)))
     }
 
-    async fn require_readable_lock(&self, key: &str, name: VersionName) -> Result<(), S3Error> {
-        let ask_bucket =
-            async || match self.client.bucket(Method::GET).query("object-lock", "").send().await {
-                Ok(_) => Ok(true),
-                Err(error) if error.status() == Some(403) => Ok(true),
-                Err(error) if error.status() == Some(404) => Ok(false),
-                Err(error) => Err(error),
-            };
-        if !*self.may_lock.get_or_try_init(ask_bucket).await? {
-            return Ok(());
-        }
-        for setting in ["retention", "legal-hold"] {
-            match self.request(Method::GET, key, name).query(setting, "").send().await {
-                // The version has none, or the bucket has no lock.
-                Err(error) if matches!(error.status(), Some(400 | 404)) => {}
-                reply => drop(reply?),
-            }
-        }
-        Ok(())
-    }
-
-    /// `None` for a version that this site cannot have written under a link, such as a null version.
+    /// `None` for a version whose id, date or ETag this site cannot have sent.
     fn identity_of(&self, listed: &RemoteVersion) -> Option<(VersionName, VersionStamp)> {
         let date = UnixMillis::parse_rfc3339(&listed.last_modified)?;
         let name = match VersionName::parse(&listed.version_id)? {
-            VersionName::Null => return None,
             // MinIO spells our ids as UUIDs, and has got the time in the id as the date.
             VersionName::Uuid(id)
                 if self.target.kind == TargetKind::Minio && version::time_of(id) == date =>
@@ -128,14 +143,18 @@ impl OpenLink {
         Some((name, VersionStamp { date, etag }))
     }
 
-    /// Whether the version is a replica, and names no other bucket as its origin.
-    fn has_sent(&self, name: VersionName, stored: &StoredHeaders) -> bool {
+    fn origin_of(&self, name: VersionName, stored: &StoredHeaders) -> VersionOrigin {
         // MinIO states no status of a delete marker, but makes no ids like ours.
         if self.target.kind == TargetKind::Minio && matches!(name, VersionName::Id(_)) {
-            return true;
+            return VersionOrigin::ThisBucket;
         }
         let origin = stored.text(ReplicaState::ORIGIN_HEADER);
-        stored.text("x-amz-replication-status") == "REPLICA"
-            && (origin.is_empty() || origin == self.target.bucket_id.to_string())
+        if stored.text("x-amz-replication-status") != "REPLICA" {
+            VersionOrigin::Client
+        } else if origin.is_empty() || origin == self.target.bucket_id.to_string() {
+            VersionOrigin::ThisBucket
+        } else {
+            VersionOrigin::OtherBucket
+        }
     }
 }

@@ -9,33 +9,33 @@ mod later;
 mod refill;
 mod restored;
 mod send;
-mod stored;
+mod settings;
 
 use std::sync::Arc;
 
 use bucket_rules::{ReplicationRule, ReplicationRules};
-use http::Method;
-use object_records::replica::{ChangeCause, ReplicaState};
+use copy_verdict::ReadableCopy;
+use object_records::replica::ChangeCause;
 use object_records::version::{Version, VersionName};
 use objects::{Engine, ExportedVersion, Failure, Tags};
 use runtime::Clock;
 use s3_client::pace::BandwidthLimit;
-use s3_client::{BucketClient, S3Error, S3Request, Uploader};
 use tokio::sync::{OnceCell, Semaphore};
 use types::BucketId;
 
 use crate::error::ReplicationError;
+use crate::fault::SendError;
 use crate::handle::{LinkStatus, Replication, SourceProof, no_rule};
+use crate::store::{ServerStore, StoredHeaders, TargetStore, TargetVersioning, VersionBytes};
 use crate::target::{ReplicationTarget, TargetKind};
 use crate::turns::KeyTurns;
-use crate::wire;
 
 pub(crate) use inspect::{Evidence, TargetState};
-pub(crate) use later::RemoteFinding;
-pub(crate) use send::CUSTOMER_KEY;
+pub(crate) use later::{LaterVersion, RemoteFinding};
+pub use refill::RehearsalDepth;
 
 /// Bodies that a link streams at once.
-const STREAMS_MAX: usize = 4;
+pub(crate) const STREAMS_MAX: usize = 4;
 
 /// One bucket and one of its targets.
 pub(crate) struct OpenLink {
@@ -44,37 +44,25 @@ pub(crate) struct OpenLink {
     /// `None` when the bucket is deleted: only removals are left to send.
     pub(crate) source: Option<SourceProof>,
     pub(crate) target: ReplicationTarget,
-    pub(crate) client: BucketClient,
+    pub(crate) store: Arc<dyn TargetStore>,
     pub(crate) rules: ReplicationRules,
-    pub(crate) uploader: Uploader,
     pub(crate) turns: KeyTurns,
     limit: Option<Arc<BandwidthLimit>>,
     /// The places of long downloads.
     downloads: Semaphore,
     /// What restores of this site have undone.
     lost_spans: Vec<feed::LostSpan>,
-    /// Whether the target's bucket may have object lock.
+    /// Whether the target's bucket may have object lock. Only reads rely on this, each for one page.
     may_lock: OnceCell<bool>,
 }
 
-/// The reason to look at a version.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum SendReason {
-    /// It is new.
-    Created,
-    /// Its tags or its lock have changed.
-    Changed,
-    /// The target may have it or not. With `revives`, it takes a version that it has removed.
-    Scanned { revives: bool },
-}
-
 /// The end of a delivery that needs no retry.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum SendOutcome {
     /// The target holds the version with its lock.
-    Held,
+    Held(ReadableCopy),
     /// The same, but it cannot store the named property, such as "its tags".
-    HeldWithout(&'static str),
+    HeldWithout(ReadableCopy, String),
     /// The target had this version, and its own lifecycle rule has removed it.
     Expired,
     /// The target has deleted the version and refuses it. This site may have the only copy.
@@ -83,20 +71,6 @@ pub(crate) enum SendOutcome {
     Superseded,
     /// Nothing was learned: the version is gone here, or the target has no place for its kind.
     Skipped,
-}
-
-/// A version has not reached the target.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum SendError {
-    #[error(transparent)]
-    Target(#[from] S3Error),
-    #[error(transparent)]
-    Source(#[from] Failure),
-    #[error("the target cannot read its copy now: see its health")]
-    TargetUnreadable,
-    /// No retry can help until the version or the target changes.
-    #[error("{0}")]
-    Impossible(&'static str),
 }
 
 impl Replication {
@@ -118,18 +92,29 @@ impl Replication {
         let missing = || ReplicationError::NoTarget(bucket.to_owned(), name.to_owned());
         let (target, _) = self.find_target(id, name).await?.ok_or_else(missing)?;
         let rules = serde_json::from_value(rules.clone()).map(|it| target.limits.enforce(it));
-        let clock = self.feeds.runtime.clock.clone();
+        let rules = rules
+            .map_err(|_| ReplicationError::invalid("a newer release has written these rules"))?;
+        let clock = &self.feeds.runtime.clock;
         let limit = target.bandwidth.map(|it| Arc::new(BandwidthLimit::new(it, clock.clone())));
+        let client = self.client(&target.url, &target.region, self.key_of(&target)?)?;
+        let store = Arc::new(ServerStore::new(client, &target, limit.clone()));
+        self.link_to(store, target, rules, limit).await
+    }
+
+    pub(crate) async fn link_to(
+        &self,
+        store: Arc<dyn TargetStore>,
+        target: ReplicationTarget,
+        rules: ReplicationRules,
+        limit: Option<Arc<BandwidthLimit>>,
+    ) -> Result<OpenLink, ReplicationError> {
         Ok(OpenLink {
             engine: self.engine.clone(),
-            source: self.source_by_id(bucket, id).await?,
-            client: self.client(&target.url, &target.region, self.key_of(&target)?)?,
-            rules: rules.map_err(|_| {
-                ReplicationError::invalid("a newer release has written these rules")
-            })?,
-            clock,
+            source: self.source_by_id(&target.bucket, target.bucket_id).await?,
+            store,
+            rules,
+            clock: self.feeds.runtime.clock.clone(),
             target,
-            uploader: Uploader::new(STREAMS_MAX, limit.clone()),
             turns: KeyTurns::default(),
             limit,
             downloads: Semaphore::new(STREAMS_MAX),
@@ -142,6 +127,11 @@ impl Replication {
 impl OpenLink {
     pub(crate) fn keeps_ids(&self) -> bool {
         self.target.kind != TargetKind::S3
+    }
+
+    /// Whether the operator was promised that no write or deletion here erases a copy at the target.
+    pub(crate) fn is_backup(&self) -> bool {
+        self.target.limits.keeps_deleted == Some(true)
     }
 
     /// The prefix of a listing. With several rules, it passes the keys between their prefixes.
@@ -162,6 +152,11 @@ impl OpenLink {
         Box::pin(self.engine.export_version(source, key, name)).await
     }
 
+    /// `None` when the bucket is deleted.
+    fn bytes_of<'a>(&'a self, key: &'a str, name: VersionName) -> Option<VersionBytes<'a>> {
+        Some(VersionBytes { engine: &self.engine, proof: self.source.as_ref()?, key, name })
+    }
+
     /// The rule that decides on the markers and the removals of `key`.
     pub(crate) fn rule_of_key(&self, key: &str) -> Option<&ReplicationRule> {
         self.rules.deciding(key, &Tags::new()).pop()
@@ -176,45 +171,16 @@ impl OpenLink {
         }
     }
 
-    /// A request to a version; on a target without our ids, to the current one.
-    pub(crate) fn request(&self, method: Method, key: &str, name: VersionName) -> S3Request {
-        let request = self.client.object(method, key);
-        if self.keeps_ids() {
-            request.query("versionId", &self.target.kind.spell(name))
-        } else {
-            request
-        }
+    /// Whether a plain write or deletion at the target keeps the object that `stored` describes.
+    async fn survives_next_write(&self, stored: &StoredHeaders) -> Result<bool, SendError> {
+        Ok(stored.is_versioned() || self.store.versioning().await? == TargetVersioning::On)
     }
 
-    /// Names this bucket to an Undercroft. It then records the sender of a write, and tells a HEAD about lost bytes.
-    fn with_origin(&self, request: S3Request) -> S3Request {
-        if self.target.kind != TargetKind::Undercroft {
-            return request;
+    /// Refuses to count on an object of a plain S3 that the next write would erase, if the link is a backup.
+    async fn require_lasting(&self, stored: &StoredHeaders) -> Result<(), SendError> {
+        if self.keeps_ids() || !self.is_backup() || self.survives_next_write(stored).await? {
+            return Ok(());
         }
-        request.header(ReplicaState::ORIGIN_HEADER, self.target.bucket_id.to_string())
-    }
-
-    /// A request that stores a version, with its identity if the target keeps that.
-    pub(crate) fn write(
-        &self,
-        method: Method,
-        key: &str,
-        version: &Version,
-        reason: SendReason,
-    ) -> S3Request {
-        let (request, kind) = (self.client.object(method, key), self.target.kind);
-        if !self.keeps_ids() {
-            return request;
-        }
-        let request = wire::with_identity(
-            wire::as_replica(request, &kind.spell(version.name())),
-            kind,
-            version,
-        );
-        let request = self.with_origin(request);
-        match reason {
-            SendReason::Scanned { revives: true } => request.header("x-undercroft-revive", "true"),
-            _ => request,
-        }
+        Err(SendError::Unversioned)
     }
 }

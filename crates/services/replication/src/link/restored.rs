@@ -5,8 +5,10 @@ use object_records::name::REMOVED_KEPT_DAYS;
 use object_records::version::Version;
 use types::UnixMillis;
 
-use super::inspect::HeadAnswer;
-use super::{OpenLink, SendError, SendReason};
+use super::OpenLink;
+use crate::fault::{SendError, SendRefusal};
+use crate::store::HeadAnswer;
+use crate::task::TaskKind;
 
 /// A day is the allowance for the clocks.
 const PROVABLE_AGE_MAX_MS: u64 = (REMOVED_KEPT_DAYS - 1) * 24 * 3600 * 1000;
@@ -15,42 +17,29 @@ const MACHINE_SKEW_MS: u64 = 60_000;
 /// A target states its dates in whole seconds.
 const HEADER_ROUNDING_MS: u64 = 2_000;
 
-const NEWER_AT_TARGET: &str = "the target's object was written after the backup that this site was restored from, and may be \
-    the only copy, so it was kept. Copy it here with `undercroft mirror`, or overwrite it with `undercroft replicate \
-    resync --revive`";
-
-/// Why this site lacks a version that it has once sent, and whose removal it does not remember.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum AbsenceCause {
-    /// A restore has undone its write.
-    Restore,
-    /// It is older than the backup, which would hold it if it had not been deleted.
-    Deletion,
-    /// The record of its deletion may have expired.
-    Unknown,
-}
-
-/// Explains the absence of a version of this `date`. The `spans` are in their order.
-pub(super) fn absence_cause(spans: &[LostSpan], date: UnixMillis, now: UnixMillis) -> AbsenceCause {
-    let provable_since = |since: UnixMillis| match now.0.saturating_sub(since.0) {
-        0..=PROVABLE_AGE_MAX_MS => AbsenceCause::Restore,
-        _ => AbsenceCause::Unknown,
-    };
-    for (index, span) in spans.iter().enumerate().rev() {
+/// Whether a version of this `date` lies in a time that a restore has undone. The `spans` are in their order.
+pub(super) fn lost_span_of(spans: &[LostSpan], date: UnixMillis) -> Option<&LostSpan> {
+    let is_within = |(index, span): &(usize, &LostSpan)| {
         // The last span has no end, because a wrong clock may have dated the restore.
         let is_last = index + 1 == spans.len();
         let is_before_end = is_last || date.0 <= span.until_ms.0 + MACHINE_SKEW_MS;
-        match span.from_ms {
-            _ if !is_before_end => {}
-            None => return provable_since(date),
-            // It can have been fetched and deleted only since the restore.
-            Some(from) if date.0 + MACHINE_SKEW_MS >= from.0 => {
-                return provable_since(span.until_ms.max(date));
-            }
-            Some(_) => {}
-        }
-    }
-    if spans.is_empty() { provable_since(date) } else { AbsenceCause::Deletion }
+        is_before_end && span.from_ms.is_none_or(|from| date.0 + MACHINE_SKEW_MS >= from.0)
+    };
+    spans.iter().enumerate().rfind(is_within).map(|(_, span)| span)
+}
+
+/// Whether this site would still have the record of deleting a version of this `date` from a bucket that was `created`
+/// then. Only that record tells a deleted version from a lost one: an import or a long upload has an old date too.
+pub(super) fn would_remember_removal(
+    spans: &[LostSpan],
+    date: UnixMillis,
+    created: UnixMillis,
+    now: UnixMillis,
+) -> bool {
+    // A version of a lost time can have been fetched and deleted only since that restore.
+    let span = lost_span_of(spans, date).filter(|span| span.from_ms.is_some());
+    let earliest = span.map_or(date, |span| span.until_ms.max(date)).max(created);
+    now.0.saturating_sub(earliest.0) <= PROVABLE_AGE_MAX_MS
 }
 
 /// Whether an object that the target stored at `written_at` may be a forgotten successor of the version of this `date`.
@@ -71,8 +60,8 @@ impl OpenLink {
         &self,
         key: &str,
         version: &Version,
-        reason: SendReason,
-    ) -> Result<SendReason, SendError> {
+        reason: TaskKind,
+    ) -> Result<TaskKind, SendError> {
         let date = version.last_modified();
         if self.keeps_ids() || self.lost_spans.iter().all(|span| date > span.until_ms) {
             return Ok(reason);
@@ -88,13 +77,13 @@ impl OpenLink {
             return Ok(reason);
         }
         let is_equal = version.object().is_some_and(|object| {
-            stored.matches_bytes(object) == Some(true) && stored.has_headers(&object.headers)
+            stored.content().matches(object) == Some(true) && stored.has_headers(&object.headers)
         });
         match reason {
-            _ if !is_equal => Err(SendError::Impossible(NEWER_AT_TARGET)),
+            _ if !is_equal => Err(SendRefusal::NewerAtTarget.into()),
             // An upload would give the object a new date, and the key's next old version would then replace it.
-            SendReason::Created => Ok(SendReason::Scanned { revives: false }),
-            SendReason::Changed | SendReason::Scanned { .. } => Ok(reason),
+            TaskKind::Created => Ok(TaskKind::Scanned),
+            _ => Ok(reason),
         }
     }
 }
@@ -114,23 +103,24 @@ mod tests {
     }
 
     #[test]
-    fn only_a_version_of_a_lost_time_is_fetched() {
-        use AbsenceCause::{Deletion, Restore, Unknown};
+    fn only_a_record_that_would_still_exist_proves_that_a_version_was_not_deleted() {
         let twice = [span(Some(10), 12), span(Some(20), 300)];
-        for (spans, date, now, cause) in [
-            (&twice[..], 9, 301, Deletion),
-            (&twice, 15, 301, Deletion),
-            (&twice, 21, 301, Restore),
-            (&twice, 21, 500, Unknown),
-            (&twice, 11, 100, Restore),
-            (&twice, 11, 301, Unknown),
-            (&[span(Some(10), 0)], 11, 12, Restore),
-            (&[span(None, 12)], 5, 13, Restore),
-            (&[span(None, 300)], 5, 301, Unknown),
-            (&[span(None, 12), span(Some(20), 22)], 15, 23, Deletion),
-            (&[], 5, 13, Restore),
+        for (spans, date, created, now, is_proven) in [
+            (&twice[..], 9, 0, 301, false),
+            (&twice, 15, 0, 301, false),
+            (&twice, 21, 0, 301, true),
+            (&twice, 21, 0, 500, false),
+            (&twice, 11, 0, 100, true),
+            (&twice, 11, 0, 301, false),
+            (&[span(Some(10), 0)], 11, 0, 12, true),
+            (&[span(Some(10), 12)], 5, 0, 13, true),
+            (&[span(Some(400), 402)], 5, 390, 403, true),
+            (&[span(None, 12)], 5, 0, 13, true),
+            (&[span(None, 300)], 5, 0, 301, false),
+            (&[], 5, 0, 13, true),
         ] {
-            assert_eq!(absence_cause(spans, day(date), day(now)), cause, "day {date} on day {now}");
+            let found = would_remember_removal(spans, day(date), day(created), day(now));
+            assert_eq!(found, is_proven, "day {date} on day {now}");
         }
     }
 

@@ -1,37 +1,31 @@
-//! Delivers an object, or its later tags and lock, and gets the target's confirmation.
+//! Delivers an object, and gets the target's confirmation.
 
 use bucket_rules::ReplicationRule;
-use http::Method;
-use object_records::object::Object;
+use copy_verdict::{ReadableCopy, UploadEcho};
+use object_records::object::{Body, Object};
 use object_records::replica::ReplicaState;
+use object_records::seal::EncryptionInfo;
 use object_records::version::{Version, VersionName};
 use objects::{ExportedVersion, ObjectLock, VersionStamp};
 use s3_client::{S3Error, UploadFeature, UploadReceipt, VersionQuery};
 
-use super::inspect::{CONFUSED_KEY, HeadAnswer, ITS_TAGS, OTHER_BYTES};
-use super::stored::StoredHeaders;
-use super::{Evidence, OpenLink, SendError, SendOutcome, SendReason, TargetState};
-use crate::setup::keeps_versions;
+use super::inspect::{ITS_TAGS, OtherContent};
+use super::settings::SettingsUpdate;
+use super::{Evidence, OpenLink, SendOutcome, TargetState};
+use crate::fault::{SendError, SendRefusal};
+use crate::store::{
+    CopyName, CopyPlace, HeadAnswer, HeadQuestion, KMS_KEY_METADATA, StoredHeaders,
+    TargetVersioning, VersionUpload, VersionWrite,
+};
 use crate::target::TargetKind;
-use crate::wire;
+use crate::task::TaskKind;
 
 /// A longer version is sent only if the target lacks it. For a shorter one that question costs more than a repetition.
 const UNASKED_MAX_BYTES: u64 = 1 << 20;
+/// Of S3's 2 KiB for user metadata, this leaves room for servers that count the prefix of each name.
+const METADATA_ROOM_BYTES: usize = 1536;
 /// The search for a noncurrent version reads at most this many of the target's versions.
 pub(super) const COPIES_COMPARED_MAX: usize = 16;
-
-pub(super) const OTHER_VERSION: &str = "the target has another object under its version id; both were kept. Delete one of \
-    them, or copy this one onto itself to give it a new id";
-pub(super) const NOT_STORED: &str = "the target accepted it, but does not serve it; check the versioning of its bucket, and whether it takes such a key";
-pub(crate) const CUSTOMER_KEY: &str = "only its writer has its key (SSE-C)";
-const UNREPAIRED: &str = "it was imported again, and the target still has other bytes under its id. Repair the target \
-    with `undercroft mirror --repair-only`, or delete that version there and run `undercroft replicate resync --revive`";
-const WEAKER_LOCK: &str = "the target has its bytes, but does not show its lock. Set the lock there, or allow the key \
-    s3:GetObjectRetention and s3:GetObjectLegalHold";
-const EXPIRED_UNLOCKED: &str = "the target expired it before its lock arrived; `undercroft replicate resync --revive` \
-    sends it again";
-const NULL_REFUSED: &str = "the target has deleted a null version of this key, and release 0.3 takes no other. Upgrade \
-    it, or run `undercroft replicate resync --revive`";
 
 /// One attempt to deliver an object.
 struct ObjectDelivery<'a> {
@@ -41,7 +35,15 @@ struct ObjectDelivery<'a> {
     object: &'a Object,
     is_head: bool,
     rule: &'a ReplicationRule,
-    reason: SendReason,
+    reason: TaskKind,
+}
+
+/// A copy of a noncurrent version that lacks its lock.
+struct UnlockedCopy {
+    id: String,
+    is_latest: bool,
+    stored: StoredHeaders,
+    proof: ReadableCopy,
 }
 
 impl OpenLink {
@@ -51,32 +53,32 @@ impl OpenLink {
         key: &str,
         found: &ExportedVersion,
         rule: &ReplicationRule,
-        reason: SendReason,
+        reason: TaskKind,
     ) -> Result<SendOutcome, SendError> {
         let version = &found.version;
         let is_head = found.is_head;
-        let is_revival = reason == SendReason::Created
+        let is_revival = reason == TaskKind::Created
             && version.replication().revived_at.is_some()
             && self.target.kind == TargetKind::Undercroft;
-        let mut reason = if is_revival { SendReason::Scanned { revives: true } } else { reason };
+        let mut reason = if is_revival { TaskKind::Revived } else { reason };
         // A target without our ids makes each write current, so it takes versions only in their order.
-        let is_too_late = !self.keeps_ids() && !is_head && reason != SendReason::Created;
-        let is_confused = self.confuses(key).await?;
-        let may_overwrite = reason == SendReason::Scanned { revives: true };
-        if !is_too_late && !is_confused && !may_overwrite {
+        let is_too_late = !self.keeps_ids() && !is_head && reason != TaskKind::Created;
+        let is_confused = self.store.confuses(key).await?;
+        if !is_too_late && !is_confused && reason != TaskKind::Revived {
             reason = Box::pin(self.spare_forgotten_write(key, version, reason)).await?;
         }
         let Some(object) = version.object() else {
             if is_too_late || is_confused {
                 return Ok(SendOutcome::Skipped);
             }
-            return Box::pin(self.send_marker(key, version, rule, reason)).await;
+            let write = VersionWrite { key, version, revives: reason == TaskKind::Revived };
+            return Box::pin(self.send_marker(write, rule)).await;
         };
         if is_confused {
-            return Err(SendError::Impossible(CONFUSED_KEY));
+            return Err(SendRefusal::ConfusedKey.into());
         }
         if found.needs_customer_key() {
-            return Err(SendError::Impossible(CUSTOMER_KEY));
+            return Err(SendRefusal::CustomerKey.into());
         }
         let delivery = ObjectDelivery { link: self, key, version, object, is_head, rule, reason };
         if is_too_late {
@@ -86,10 +88,33 @@ impl OpenLink {
     }
 }
 
-impl ObjectDelivery<'_> {
+impl<'a> ObjectDelivery<'a> {
+    fn place(&self) -> CopyPlace<'a> {
+        CopyPlace::ours(self.key, self.version.name())
+    }
+
+    fn write(&self) -> VersionWrite<'a> {
+        VersionWrite {
+            key: self.key,
+            version: self.version,
+            revives: self.reason == TaskKind::Revived,
+        }
+    }
+
+    fn update<'b>(&'b self, place: CopyPlace<'b>) -> SettingsUpdate<'b> {
+        let Self { link, object, reason, .. } = *self;
+        SettingsUpdate {
+            link,
+            place,
+            write: VersionWrite { revives: false, ..self.write() },
+            object,
+            reason,
+        }
+    }
+
     async fn run(&self) -> Result<SendOutcome, SendError> {
-        let Self { link, key, version, object, rule, reason, .. } = *self;
-        let must_ask = reason != SendReason::Created
+        let Self { link, key, version, object, reason, .. } = *self;
+        let must_ask = reason != TaskKind::Created
             || (link.keeps_ids()
                 && (object.len > UNASKED_MAX_BYTES || version.name() == VersionName::Null));
         if must_ask {
@@ -102,7 +127,7 @@ impl ObjectDelivery<'_> {
                 return Ok(outcome);
             }
         }
-        let receipt = match Box::pin(link.upload(key, version, object, rule, reason)).await {
+        let receipt = match Box::pin(self.upload()).await {
             Ok(Some(receipt)) => receipt,
             Ok(None) => return Ok(SendOutcome::Skipped),
             Err(SendError::Target(error)) if error.status() == Some(412) && link.keeps_ids() => {
@@ -110,43 +135,62 @@ impl ObjectDelivery<'_> {
             }
             Err(error) => return Err(error),
         };
+        metrics::counter!("undercroft_replication_sent_bytes_total").increment(object.len);
         // Only the feed delivers a key's versions in their order.
-        if !self.is_head && reason != SendReason::Created {
+        if !self.is_head && reason != TaskKind::Created {
             Box::pin(link.repeat_marker(key)).await?;
         }
         self.confirm(receipt).await
     }
 
+    /// `None` if the version has been removed here.
+    async fn upload(&self) -> Result<Option<UploadReceipt>, SendError> {
+        let Self { link, key, version, rule, .. } = *self;
+        let Some(bytes) = link.bytes_of(key, version.name()) else { return Ok(None) };
+        let mut parts = Vec::new();
+        if matches!(self.object.body, Body::Parts(_)) {
+            parts = link.engine.export_parts(bytes.proof, key, version.name()).await?;
+            if parts.is_empty() {
+                return Ok(None);
+            }
+        }
+        let object = &self.object_to_send();
+        let class = rule.storage_class.as_deref();
+        link.store
+            .upload(VersionUpload { write: self.write(), object, parts: &parts, class, bytes })
+            .await
+    }
+
+    fn object_to_send(&self) -> Object {
+        let kind = self.link.target.kind;
+        let now = self.link.clock.now();
+        let mut object = self.object.clone();
+        // Other servers refuse a retention that has ended.
+        object.lock.retention.take_if(|it| kind != TargetKind::Undercroft && it.until <= now);
+        object.checksum.take_if(|it| !kind.takes(it.value.algorithm()));
+        if let Some(EncryptionInfo::Named(named)) = object.seal.as_ref().map(|it| &it.encryption) {
+            let user = &mut object.headers.user;
+            let used: usize = user.iter().map(|(name, value)| name.len() + value.len()).sum();
+            let needed = used + KMS_KEY_METADATA.len() + named.key_id.len();
+            if self.link.keeps_ids() && needed <= METADATA_ROOM_BYTES {
+                user.insert(KMS_KEY_METADATA.to_owned(), named.key_id.clone());
+            }
+        }
+        object
+    }
+
     /// The outcome, unless the target needs the bytes.
     async fn settle(&self, answer: HeadAnswer) -> Result<Option<SendOutcome>, SendError> {
-        let Self { link, key, version, object, reason, .. } = *self;
         match answer {
             HeadAnswer::Object(stored) => {
-                match stored.loss_of(object) {
-                    Some(ReplicaState::Lost) => {
-                        Box::pin(link.refill_target(key, version, object, stored.lost_pieces()))
-                            .await?;
-                    }
-                    // New tags and locks need no bytes.
-                    Some(_) if reason != SendReason::Changed => {
-                        return Err(SendError::TargetUnreadable);
-                    }
-                    _ => {}
-                }
-                let content = link.compare_content(key, object, &stored, Evidence::Bytes).await?;
-                if content == TargetState::Holds {
-                    return Box::pin(self.update(&stored)).await.map(Some);
-                }
-                if content == TargetState::Other(OTHER_BYTES) && link.distrusts_etag(object) {
-                    return Err(SendError::Impossible(UNREPAIRED));
+                if let Some(outcome) = Box::pin(self.settle_object(stored)).await? {
+                    return Ok(Some(outcome));
                 }
             }
             HeadAnswer::Marker(_) => {}
-            HeadAnswer::Absent(_) if matches!(reason, SendReason::Scanned { revives: true }) => {
-                return Ok(None);
-            }
+            HeadAnswer::Absent(_) if self.reason == TaskKind::Revived => return Ok(None),
             HeadAnswer::Absent(Some(ReplicaState::Expired)) if self.is_locked() => {
-                return Err(SendError::Impossible(EXPIRED_UNLOCKED));
+                return Err(SendRefusal::ExpiredUnlocked.into());
             }
             HeadAnswer::Absent(Some(ReplicaState::Expired)) => {
                 return Ok(Some(SendOutcome::Expired));
@@ -156,7 +200,42 @@ impl ObjectDelivery<'_> {
             }
             HeadAnswer::Absent(_) => return Ok(None),
         }
-        if link.keeps_ids() { Err(SendError::Impossible(OTHER_VERSION)) } else { Ok(None) }
+        if self.link.keeps_ids() { Err(SendRefusal::OtherVersion.into()) } else { Ok(None) }
+    }
+
+    /// `None` if the target's object is another.
+    async fn settle_object(
+        &self,
+        mut stored: StoredHeaders,
+    ) -> Result<Option<SendOutcome>, SendError> {
+        let Self { link, key, version, object, .. } = *self;
+        let place = self.place();
+        let content = stored.content();
+        if content.matches(object) == Some(true) && content.verdict(object).is_lost() {
+            stored = Box::pin(link.refill_target(key, version, object, stored)).await?;
+        }
+        let content = match link.compare_content(place, object, &stored, Evidence::Bytes).await {
+            Ok(content) => content,
+            Err(error) => {
+                // A new lock needs no bytes, and must not wait for them.
+                if self.reason.is_change() && stored.content().matches(object) == Some(true) {
+                    Box::pin(self.update(place).run(&stored)).await?;
+                }
+                return Err(error);
+            }
+        };
+        let (proof, mut omission) = match content {
+            TargetState::Holds(proof) => (proof, None),
+            TargetState::HoldsWithout(proof, omission) => (proof, Some(omission)),
+            TargetState::Lost => return Err(SendError::TargetUnreadable),
+            TargetState::Other(OtherContent::Bytes) if link.distrusts_etag(object) => {
+                return Err(SendRefusal::Unrepaired.into());
+            }
+            _ => return Ok(None),
+        };
+        link.require_lasting(&stored).await?;
+        omission = Box::pin(self.update(place).run(&stored)).await?.map(str::to_owned).or(omission);
+        Ok(Some(SendOutcome::held(proof, omission)))
     }
 
     /// A 412 says that the target has a version of this name, or has removed one. Only a read tells which.
@@ -167,7 +246,7 @@ impl ObjectDelivery<'_> {
             && self.link.target.kind == TargetKind::Undercroft
         {
             return match self.version.name() {
-                VersionName::Null => Err(SendError::Impossible(NULL_REFUSED)),
+                VersionName::Null => Err(SendRefusal::NullRefused.into()),
                 _ => Ok(SendOutcome::Deleted),
             };
         }
@@ -184,159 +263,105 @@ impl ObjectDelivery<'_> {
 
     /// Reads the version back unless the answer to its upload proves its name, its bytes and its lock.
     async fn confirm(&self, receipt: UploadReceipt) -> Result<SendOutcome, SendError> {
+        let link = self.link;
         let answer = StoredHeaders(receipt.headers);
+        link.require_lasting(&answer).await?;
         let name = VersionName::parse(answer.text("x-amz-version-id")).unwrap_or(VersionName::Null);
-        let has_name = !self.link.keeps_ids() || self.version.has_name(name);
-        let has_lock = !self.is_locked() || answer.state() == Some(ReplicaState::Held);
-        let has_other_digest =
-            receipt.etag != receipt.sent_etag && s3_client::etag_is_digest(&answer.0);
+        let echo = UploadEcho {
+            name: link.keeps_ids().then_some(name),
+            sent_etag: &receipt.sent_etag,
+            stored_etag: s3_client::etag_is_digest(&answer.0).then_some(&receipt.etag),
+        };
         // SeaweedFS takes such a key for a folder, and drops the bytes.
-        let is_filled_folder = self.key.ends_with('/') && self.object.len > 0;
-        let has_bytes = self.link.keeps_ids() || !(has_other_digest || is_filled_folder);
-        if !has_name || !has_bytes || !has_lock {
-            Box::pin(self.read_back()).await?;
-        }
+        let is_filled_folder = !link.keeps_ids() && self.key.ends_with('/') && self.object.len > 0;
+        let echoed = echo.verdict(self.version).readable().filter(|_| !is_filled_folder);
+        let has_lock = !self.is_locked() || answer.state() == Some(ReplicaState::Held);
+        let proof = match echoed.filter(|_| has_lock) {
+            Some(proof) => proof,
+            None => Box::pin(self.read_back(echoed)).await?,
+        };
         let losses = [(UploadFeature::Tags, ITS_TAGS), (UploadFeature::Checksum, "its checksum")];
         let lost = losses.into_iter().find(|(feature, _)| receipt.dropped.contains(feature));
-        Ok(lost.map_or(SendOutcome::Held, |(_, what)| SendOutcome::HeldWithout(what)))
+        Ok(SendOutcome::held(proof, lost.map(|(_, what)| what.to_owned())))
     }
 
-    /// A server may accept a lock and ignore it, or keep a weaker one.
-    async fn read_back(&self) -> Result<(), SendError> {
-        match self.link.look_for(self.key, self.version).await? {
-            HeadAnswer::Object(stored) if stored.matches_bytes(self.object) != Some(false) => {
-                let has_lock = self.is_protected_by(stored.lock());
-                if has_lock { Ok(()) } else { Err(SendError::Impossible(WEAKER_LOCK)) }
-            }
-            _ => Err(SendError::Impossible(NOT_STORED)),
-        }
-    }
-
-    /// Sends the tags and the lock to a target that has the bytes.
-    async fn update(&self, stored: &StoredHeaders) -> Result<SendOutcome, SendError> {
-        let has_lock = self.is_protected_by(stored.lock());
-        let was_tagged = self.object.replication.tags_at.0 > 0;
-        let mut outcome = SendOutcome::Held;
-        if self.link.keeps_ids() {
-            if self.reason == SendReason::Changed || was_tagged || !has_lock {
-                self.copy_onto_itself().await?;
-            }
+    /// A server may accept a lock and ignore it. `echoed` is what the answer to the upload has proven.
+    async fn read_back(&self, echoed: Option<ReadableCopy>) -> Result<ReadableCopy, SendError> {
+        let HeadAnswer::Object(stored) = self.link.look_for(self.key, self.version).await? else {
+            return Err(SendRefusal::NotStored.into());
+        };
+        let described = stored.content().verdict(self.object);
+        let proof = match described.readable().or(echoed) {
+            _ if described.is_lost() => None,
+            Some(proof) => Some(proof),
+            None => Box::pin(self.link.compare_bytes(self.place(), self.object)).await?,
+        };
+        let proof = proof.ok_or(SendRefusal::NotStored)?;
+        if self.is_protected_by(stored.lock()) {
+            Ok(proof)
         } else {
-            if !has_lock {
-                self.put_lock(None, stored.lock()).await?;
-            }
-            // The target's object may stem from an earlier version with the same bytes.
-            if was_tagged || stored.has_tags() || !self.object.tags.is_empty() {
-                outcome = self.put_tags().await?;
-            }
+            Err(SendRefusal::WeakerLock.into())
         }
-        if !has_lock {
-            self.read_back().await?;
-        }
-        Ok(outcome)
-    }
-
-    async fn copy_onto_itself(&self) -> Result<(), S3Error> {
-        let Self { link, key, version, object, .. } = *self;
-        let kind = link.target.kind;
-        let source =
-            format!("{}?versionId={}", link.client.path_of(key), kind.spell(version.name()));
-        let request = link.write(Method::PUT, key, version, SendReason::Changed);
-        let mut copy = wire::with_metadata(request, kind, object)
-            .header("x-amz-copy-source", source)
-            .header("x-amz-tagging-directive", "REPLACE");
-        if kind == TargetKind::Minio {
-            // MinIO keeps the retention with the latest time. Ours only grows, so the time of sending will do.
-            let now = wire::date_text(link.clock.now());
-            copy = copy.header("x-minio-source-replication-retention-timestamp", now);
-        }
-        let root = s3_client::root_element(&copy.send().await?.body);
-        if root.as_deref() == Some("CopyObjectResult") { Ok(()) } else { Err(S3Error::Malformed) }
-    }
-
-    /// `id` is the target's own id of a version; `None` means its current one.
-    async fn put_setting(
-        &self,
-        id: Option<&str>,
-        which: &'static str,
-        document: String,
-    ) -> Result<(), S3Error> {
-        let mut request = self.link.client.object(Method::PUT, self.key);
-        if let Some(id) = id {
-            request = request.query("versionId", id);
-        }
-        request.query(which, "").checked_document(document).send().await.map(drop)
-    }
-
-    async fn put_tags(&self) -> Result<SendOutcome, S3Error> {
-        match self.put_setting(None, "tagging", wire::tagging_document(&self.object.tags)).await {
-            Err(error) if !error.is_unsupported() => Err(error),
-            Err(_) if !self.object.tags.is_empty() => Ok(SendOutcome::HeldWithout(ITS_TAGS)),
-            _ => Ok(SendOutcome::Held),
-        }
-    }
-
-    /// Adds what `stored` lacks. A server refuses a retention that is shorter than its own.
-    async fn put_lock(&self, id: Option<&str>, stored: ObjectLock) -> Result<(), S3Error> {
-        let own = self.object.lock;
-        if own.legal_hold == Some(true) {
-            let document = "<LegalHold><Status>ON</Status></LegalHold>".to_owned();
-            self.put_setting(id, "legal-hold", document).await?;
-        }
-        let is_retained = self.is_protected_by(ObjectLock { legal_hold: Some(true), ..stored });
-        let Some(retention) = own.retention.filter(|_| !is_retained) else { return Ok(()) };
-        let mode = wire::mode_name(retention.mode);
-        let until = wire::date_text(retention.until);
-        let document = format!(
-            "<Retention><Mode>{mode}</Mode><RetainUntilDate>{until}</RetainUntilDate></Retention>"
-        );
-        self.put_setting(id, "retention", document).await
     }
 
     /// Searches a target without our ids for a copy from the time when this version was current, and gives it the lock.
     async fn find_noncurrent(&self) -> Result<SendOutcome, SendError> {
         let Self { link, key, object, .. } = *self;
-        if !keeps_versions(&link.client).await? {
-            return Ok(SendOutcome::Skipped);
+        if link.store.versioning().await? == TargetVersioning::Off {
+            return if link.is_backup() {
+                Err(SendError::Unversioned)
+            } else {
+                Ok(SendOutcome::Skipped)
+            };
         }
         // The key sorts first among those with its prefix, so one page has its latest versions.
         let query = VersionQuery { prefix: key.to_owned(), ..VersionQuery::default() };
-        let mut copies = link.client.list_versions(&query).await?.versions;
+        let mut copies = link.store.list(&query).await?.versions;
         copies.retain(|copy| copy.key == key && !copy.is_marker && copy.size == object.len);
         let etag = object.etag.to_text();
         copies.sort_by_key(|copy| copy.etag.trim_matches('"') != etag);
         let mut unlocked = Vec::new();
         for copy in copies.into_iter().take(COPIES_COMPARED_MAX) {
-            let request =
-                |method| link.client.object(method, key).query("versionId", &copy.version_id);
-            let stored = StoredHeaders(request(Method::HEAD).send().await?.headers);
-            let has_bytes = match stored.matches_bytes(object) {
-                Some(has_bytes) => has_bytes,
-                None => Box::pin(link.has_same_bytes(key, object, request(Method::GET))).await?,
-            };
-            if !has_bytes || !stored.has_headers(&object.headers) {
+            let place = CopyPlace { key, name: CopyName::Theirs(&copy.version_id) };
+            let HeadAnswer::Object(stored) =
+                link.store.head(place, HeadQuestion::default()).await?
+            else {
                 continue;
-            }
+            };
+            let content = link.compare_content(place, object, &stored, Evidence::Bytes).await?;
+            let TargetState::Holds(proof) = content else { continue };
+            link.require_lasting(&stored).await?;
             if self.is_protected_by(stored.lock()) {
-                return Ok(SendOutcome::Held);
+                return Ok(SendOutcome::Held(proof));
             }
-            unlocked.push((copy, stored.lock()));
+            unlocked.push(UnlockedCopy {
+                id: copy.version_id,
+                is_latest: copy.is_latest,
+                stored,
+                proof,
+            });
         }
         // Several versions may have the same bytes, and a lock on the wrong copy may be irreversible.
         if unlocked.len() > 1 {
-            unlocked.retain(|(copy, _)| !copy.is_latest);
+            unlocked.retain(|copy| !copy.is_latest);
         }
         match &unlocked[..] {
             [] => Ok(SendOutcome::Superseded),
-            [(copy, lock)] => Box::pin(self.lock_copy(&copy.version_id, *lock)).await,
-            _ => Err(SendError::Impossible(WEAKER_LOCK)),
+            [copy] => {
+                let place = CopyPlace { key, name: CopyName::Theirs(&copy.id) };
+                Box::pin(self.update(place).add_lock(&copy.stored)).await?;
+                Ok(SendOutcome::Held(copy.proof))
+            }
+            _ => Err(SendRefusal::WeakerLock.into()),
         }
     }
+}
 
-    async fn lock_copy(&self, id: &str, stored: ObjectLock) -> Result<SendOutcome, SendError> {
-        self.put_lock(Some(id), stored).await?;
-        let head = self.link.client.object(Method::HEAD, self.key).query("versionId", id);
-        let has_lock = self.is_protected_by(StoredHeaders(head.send().await?.headers).lock());
-        if has_lock { Ok(SendOutcome::Held) } else { Err(SendError::Impossible(WEAKER_LOCK)) }
+impl SendOutcome {
+    fn held(proof: ReadableCopy, omission: Option<String>) -> Self {
+        match omission {
+            Some(omission) => Self::HeldWithout(proof, omission),
+            None => Self::Held(proof),
+        }
     }
 }

@@ -2,62 +2,116 @@
 
 use std::sync::OnceLock;
 
-use futures::{StreamExt as _, TryStreamExt as _, stream};
-use objects::ListedVersion;
+use futures::{StreamExt as _, stream};
 use s3_client::RemoteVersion;
 
-use super::attempts::VersionFault;
 use super::state::{CheckPass, CheckStage};
-use crate::link::{RemoteFinding, TargetState};
-use crate::rescan::ListingMark;
+use crate::delivery::RuledVersion;
+use crate::fault::{LinkOutage, SendError};
+use crate::link::{Evidence, LaterVersion, RehearsalDepth, RemoteFinding, TargetState};
 use crate::sink::{CONCURRENCY, LinkSink};
+use crate::walk::{ListingMark, VersionVisitor};
+
+/// The work on each version from after the backup.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum LaterWork {
+    Count,
+    Fetch,
+    Rehearse(RehearsalDepth),
+}
 
 /// The end of the work on one of the target's versions.
 enum RemoteOutcome {
     Settled,
-    TooOld,
+    Doubtful(&'static str),
     Counted,
     Fetched,
-    Unfetched(String),
-    Uncompared(String),
+    Unfetched(SendError),
+    Uncompared(SendError),
 }
 
-/// The state of one of this site's versions at the target.
-enum OwnOutcome {
-    Settled,
-    Missing,
-    Deleted,
-    Differs(String),
+/// One of this site's versions that the target does not hold.
+struct UnheldVersion {
+    key: String,
+    name: String,
+    state: TargetState,
+}
+
+struct CheckVisitor<'a>(&'a LinkSink);
+
+#[async_trait::async_trait]
+impl VersionVisitor for CheckVisitor<'_> {
+    type Finding = Option<UnheldVersion>;
+
+    fn concurrency(&self) -> usize {
+        CONCURRENCY
+    }
+
+    async fn visit(&self, version: &RuledVersion<'_>) -> Result<Self::Finding, LinkOutage> {
+        let sink = self.0;
+        let is_held = |state: &TargetState| {
+            matches!(
+                state,
+                TargetState::Holds(_) | TargetState::HoldsWithout(..) | TargetState::Expired
+            )
+        };
+        let state = if version.is_replica() && sink.link.keeps_ids() {
+            // The site that wrote a replica answers for its copies, but may have deleted it.
+            let state = sink.examine(version, Evidence::Headers).await?;
+            Some(state).filter(|state| *state == TargetState::Deleted)
+        } else if !sink.is_comparable(version) {
+            None
+        } else {
+            match sink.examine(version, Evidence::Bytes).await? {
+                state if is_held(&state) => None,
+                TargetState::Deleted => Some(TargetState::Deleted),
+                _ if sink.is_pending(version).await? => None,
+                // The link may have delivered it since the look.
+                _ => Some(sink.examine(version, Evidence::Bytes).await?).filter(|it| !is_held(it)),
+            }
+        };
+        let name = version.found.version.name().to_string();
+        Ok(state.map(|state| UnheldVersion { key: version.key.to_owned(), name, state }))
+    }
 }
 
 impl LinkSink {
     /// Advances `pass` by a page. After an error it has counted what was fetched, and stays at its position.
-    pub(super) async fn advance_check(&self, pass: &mut CheckPass) -> Result<(), String> {
-        // A HEAD does not tell a missing bucket from a missing version.
-        self.prober.probe(&self.link).await?;
+    pub(crate) async fn advance_check(&self, pass: &mut CheckPass) -> Result<(), LinkOutage> {
         match pass.stage.clone() {
             CheckStage::Queued => *pass = pass.repeated(false),
-            CheckStage::Target(_) if !self.link.keeps_ids() => {
-                pass.stage = CheckStage::Source(None)
+            CheckStage::Target(after) => {
+                let work = if pass.fetches { LaterWork::Fetch } else { LaterWork::Count };
+                self.check_target(after, pass, work).await?;
             }
-            CheckStage::Target(after) => self.check_target(after, pass).await?,
             CheckStage::Source(after) => self.check_source(after, pass).await?,
             CheckStage::Ended => {}
         }
         Ok(())
     }
 
-    async fn check_target(&self, after: ListingMark, pass: &mut CheckPass) -> Result<(), String> {
-        let page = self.link.list_target(after).await;
-        let page = page.map_err(|error| format!("cannot list the target's versions: {error}"))?;
-        let fetches = pass.fetches;
+    pub(super) async fn check_target(
+        &self,
+        after: ListingMark,
+        pass: &mut CheckPass,
+        work: LaterWork,
+    ) -> Result<(), LinkOutage> {
+        // A HEAD does not tell a missing bucket from a missing version.
+        self.prober.probe(&self.link).await?;
+        if !self.link.keeps_ids() {
+            pass.stage = CheckStage::Source(None);
+            return Ok(());
+        }
+        let unlisted =
+            |error| LinkOutage::Target(format!("cannot list the target's versions: {error}"));
+        let page = self.link.list_target(after).await.map_err(unlisted)?;
         let outage = &OnceLock::new();
         // After an outage, no further fetch begins. A dropped one would leave its upload open, so each runs to its end.
         let check = |listed| async move {
             if outage.get().is_some() {
                 return None;
             }
-            let outcome = self.check_remote(listed, fetches).await;
+            let outcome = self.check_remote(listed, work).await;
             Some((listed, outcome.map_err(|cause| outage.set(cause)).ok()?))
         };
         let checks = Vec::from_iter(page.versions.iter().map(check));
@@ -66,13 +120,14 @@ impl LinkSink {
         let mut whole = pass.clone();
         while let Some(checked) = checks.next().await {
             let Some((listed, outcome)) = checked else { continue };
+            let mut note = |cause: &str| whole.reasons.note(cause, &listed.key, &listed.version_id);
             match outcome {
                 RemoteOutcome::Settled => {}
-                RemoteOutcome::TooOld => {
-                    whole.too_old += 1;
-                    if fetches {
-                        whole.reasons.note("too old to fetch", &listed.key, &listed.version_id);
+                RemoteOutcome::Doubtful(cause) => {
+                    if work != LaterWork::Count {
+                        note(cause);
                     }
+                    whole.too_old += 1;
                 }
                 RemoteOutcome::Counted => whole.later += 1,
                 RemoteOutcome::Fetched => {
@@ -81,14 +136,14 @@ impl LinkSink {
                         tally.fetched += 1;
                     }
                 }
-                RemoteOutcome::Unfetched(cause) => {
+                RemoteOutcome::Unfetched(error) => {
+                    note(&error.to_string());
                     whole.later += 1;
                     whole.unfetched += 1;
-                    whole.reasons.note(&cause, &listed.key, &listed.version_id);
                 }
-                RemoteOutcome::Uncompared(cause) => {
+                RemoteOutcome::Uncompared(error) => {
+                    note(&error.to_string());
                     whole.differing += 1;
-                    whole.reasons.note(&cause, &listed.key, &listed.version_id);
                 }
             }
         }
@@ -106,71 +161,50 @@ impl LinkSink {
     async fn check_remote(
         &self,
         listed: &RemoteVersion,
-        fetches: bool,
-    ) -> Result<RemoteOutcome, String> {
-        let later = match self.persevere(|| self.link.judge_remote(listed)).await {
+        work: LaterWork,
+    ) -> Result<RemoteOutcome, LinkOutage> {
+        let later = match self.persevere(|| self.link.judge_remote(listed)).await? {
             Ok(RemoteFinding::Settled) => return Ok(RemoteOutcome::Settled),
-            Ok(RemoteFinding::TooOld) => return Ok(RemoteOutcome::TooOld),
-            Ok(RemoteFinding::Later(_)) if !fetches => return Ok(RemoteOutcome::Counted),
+            Ok(RemoteFinding::Doubtful(cause)) => return Ok(RemoteOutcome::Doubtful(cause)),
+            Ok(RemoteFinding::Later(_)) if work == LaterWork::Count => {
+                return Ok(RemoteOutcome::Counted);
+            }
             Ok(RemoteFinding::Later(later)) => later,
-            Err(VersionFault::Own(cause)) if fetches => return Ok(RemoteOutcome::Unfetched(cause)),
-            Err(VersionFault::Own(cause)) => return Ok(RemoteOutcome::Uncompared(cause)),
-            Err(VersionFault::Outage(cause)) => return Err(cause),
+            Err(error) if work == LaterWork::Count => return Ok(RemoteOutcome::Uncompared(error)),
+            Err(error) => return Ok(RemoteOutcome::Unfetched(error)),
         };
-        match self.persevere(|| self.link.fetch(&later)).await {
-            Ok(()) => Ok(RemoteOutcome::Fetched),
-            Err(VersionFault::Own(cause)) => Ok(RemoteOutcome::Unfetched(cause)),
-            Err(VersionFault::Outage(cause)) => Err(cause),
+        let fetched = self.persevere(|| self.bring_back(&later, work)).await?;
+        Ok(fetched.map_or_else(RemoteOutcome::Unfetched, |()| RemoteOutcome::Fetched))
+    }
+
+    async fn bring_back(&self, later: &LaterVersion, work: LaterWork) -> Result<(), SendError> {
+        match work {
+            LaterWork::Rehearse(depth) => self.link.rehearse_fetch(later, depth).await.map(drop),
+            LaterWork::Fetch | LaterWork::Count => self.link.fetch(later).await,
         }
     }
 
-    async fn check_source(&self, after: ListingMark, pass: &mut CheckPass) -> Result<(), String> {
-        let listed = self.link.list(after, self.feeds.tuning.page_entries).await;
-        let (page, next) = listed.map_err(|error| error.to_string())?;
-        let checks = Vec::from_iter(page.versions.iter().map(|it| Box::pin(self.check_own(it))));
-        let outcomes: Vec<_> = stream::iter(checks).buffered(CONCURRENCY).try_collect().await?;
-        for (listed, outcome) in page.versions.iter().zip(outcomes) {
-            let (count, cause) = match &outcome {
-                OwnOutcome::Settled => continue,
-                OwnOutcome::Missing => (&mut pass.missing, "missing at the target"),
-                OwnOutcome::Deleted => (&mut pass.deleted, "deleted at the target"),
-                OwnOutcome::Differs(cause) => (&mut pass.differing, cause.as_str()),
+    async fn check_source(
+        &self,
+        after: ListingMark,
+        pass: &mut CheckPass,
+    ) -> Result<(), LinkOutage> {
+        let page = self.walk(after, &CheckVisitor(self)).await?;
+        for UnheldVersion { key, name, state } in page.findings.into_iter().flatten() {
+            let (count, cause) = match state {
+                TargetState::Lacks | TargetState::Missing | TargetState::Lost => {
+                    (&mut pass.missing, "missing at the target".to_owned())
+                }
+                TargetState::Deleted => (&mut pass.deleted, "deleted at the target".to_owned()),
+                TargetState::Stale(what) => (&mut pass.differing, what.to_owned()),
+                TargetState::Other(what) => (&mut pass.differing, what.to_string()),
+                TargetState::Unexamined(cause) => (&mut pass.differing, cause),
+                _ => (&mut pass.differing, "cannot be compared".to_owned()),
             };
             *count += 1;
-            pass.reasons.note(cause, listed.key(), &listed.name.to_string());
+            pass.reasons.note(&cause, &key, &name);
         }
-        pass.stage = if next.is_some() { CheckStage::Source(next) } else { CheckStage::Ended };
+        pass.stage = page.next.map_or(CheckStage::Ended, |next| CheckStage::Source(Some(next)));
         Ok(())
-    }
-
-    async fn check_own(&self, listed: &ListedVersion) -> Result<OwnOutcome, String> {
-        let found = self.find(listed.key(), Some(listed.name)).await?;
-        // The target may have deleted a version that it has written itself.
-        let found =
-            found.filter(|it| self.is_comparable(it) || (it.is_replica() && self.link.keeps_ids()));
-        let Some(version) = found else { return Ok(OwnOutcome::Settled) };
-        let outcome = match self.persevere(|| self.look(&version)).await {
-            Err(VersionFault::Outage(cause)) => return Err(cause),
-            Ok(TargetState::Deleted) => return Ok(OwnOutcome::Deleted),
-            // The site that wrote a replica answers for its copies.
-            _ if version.is_replica() => return Ok(OwnOutcome::Settled),
-            Ok(
-                TargetState::Holds
-                | TargetState::HoldsWithout(_)
-                | TargetState::Unproven
-                | TargetState::Expired,
-            ) => return Ok(OwnOutcome::Settled),
-            Ok(TargetState::Lacks | TargetState::Missing | TargetState::Lost) => {
-                OwnOutcome::Missing
-            }
-            Ok(TargetState::Stale(what) | TargetState::Other(what)) => {
-                OwnOutcome::Differs(what.to_owned())
-            }
-            Err(VersionFault::Own(cause)) => OwnOutcome::Differs(cause),
-        };
-        // The link may have delivered it since the look, so a version that is not pending is looked at once more.
-        let is_explained = self.is_pending(&version).await?
-            || matches!(self.look(&version).await, Ok(TargetState::Holds));
-        Ok(if is_explained { OwnOutcome::Settled } else { outcome })
     }
 }

@@ -4,10 +4,9 @@
 //! sides after a restore, and on request fetches the versions that were written after the backup. Neither writes to the
 //! target. Both keep their position in the target's record, so they continue after a crash and on a new leader.
 
-mod attempts;
 mod check;
-mod reader;
 mod refill;
+mod rehearsal;
 mod state;
 mod worker;
 
@@ -17,7 +16,8 @@ use crate::error::ReplicationError;
 use crate::handle::{LinkStatus, Replication, no_rule};
 use crate::target::ReplicationTarget;
 
-pub use reader::TargetReader;
+pub use crate::link::RehearsalDepth;
+pub use rehearsal::{LinkRehearsal, RehearsedRefill};
 pub use state::{CheckPass, FailureReasons, LinkRecovery, RefillPass};
 pub use worker::RecoveryWorker;
 

@@ -3,23 +3,20 @@
 use futures::{StreamExt as _, stream};
 use objects::{Failure, LostPage, LostVersion, RefillOutcome};
 
-use super::attempts::VersionFault;
 use super::state::{RefillPass, RefillStage};
+use crate::fault::LinkOutage;
 use crate::sink::{CONCURRENCY, LinkSink};
-
-const ADOPTING: &str =
-    "it waits until the drives are searched for the shards: see `undercroft status`";
 
 impl LinkSink {
     /// Advances `pass` by a page. After an error it has counted what was refilled, and stays at its position.
-    pub(super) async fn advance_refill(&self, pass: &mut RefillPass) -> Result<(), String> {
+    pub(crate) async fn advance_refill(&self, pass: &mut RefillPass) -> Result<(), LinkOutage> {
         if self.link.engine.is_adopting() {
-            return Err(ADOPTING.to_owned());
+            return Err(LinkOutage::Adopting);
         }
         match pass.stage.clone() {
             RefillStage::Counting(from) => {
                 let page = self.lost_page(from).await?;
-                let offline = page.versions.iter().filter(|it| it.is_offline).count() as u64;
+                let offline = page.versions.iter().filter(|it| it.is_offline()).count() as u64;
                 pass.lost += page.versions.len() as u64;
                 pass.offline += offline;
                 pass.remaining = pass.lost - pass.offline;
@@ -46,14 +43,18 @@ impl LinkSink {
         Ok(())
     }
 
-    async fn lost_page(&self, from: Option<String>) -> Result<LostPage, String> {
+    async fn lost_page(&self, from: Option<String>) -> Result<LostPage, LinkOutage> {
         let page =
             self.link.engine.lost_versions(Some(self.link.target.bucket_id), from.as_deref());
-        page.await.map_err(|failure| failure.to_string())
+        Ok(page.await?)
     }
 
-    async fn fill(&self, versions: &[LostVersion], pass: &mut RefillPass) -> Result<(), String> {
-        let lost = versions.iter().filter(|version| !version.is_offline);
+    async fn fill(
+        &self,
+        versions: &[LostVersion],
+        pass: &mut RefillPass,
+    ) -> Result<(), LinkOutage> {
+        let lost = versions.iter().filter(|version| !version.is_offline());
         let refills = Vec::from_iter(lost.map(|version| async move {
             (version, self.persevere(|| self.link.refill(version)).await)
         }));
@@ -61,20 +62,18 @@ impl LinkSink {
         let mut busy = Vec::new();
         let mut failed = Vec::new();
         while let Some((version, outcome)) = refills.next().await {
-            match outcome {
+            match outcome? {
                 Ok(RefillOutcome::Refilled | RefillOutcome::Needless) => count_refilled(pass),
                 Ok(RefillOutcome::Busy) => busy.push(version),
-                Err(VersionFault::Own(cause)) => failed.push((version, cause)),
-                Err(VersionFault::Outage(cause)) => return Err(cause),
+                Err(error) => failed.push((version, error.to_string())),
             }
         }
         // Copies of one object share a blob, which the first of them was refilling.
         for version in busy {
-            match self.persevere(|| self.link.refill(version)).await {
+            match self.persevere(|| self.link.refill(version)).await? {
                 Ok(RefillOutcome::Refilled | RefillOutcome::Needless) => count_refilled(pass),
                 Ok(RefillOutcome::Busy) => failed.push((version, Failure::Contended.to_string())),
-                Err(VersionFault::Own(cause)) => failed.push((version, cause)),
-                Err(VersionFault::Outage(cause)) => return Err(cause),
+                Err(error) => failed.push((version, error.to_string())),
             }
         }
         // A repeated page meets the failures again, so only a whole one counts them.

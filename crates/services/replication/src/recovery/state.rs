@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::rescan::ListingMark;
+use crate::walk::ListingMark;
 
 const REASONS_MAX: usize = 10;
 const TEXT_MAX_CHARS: usize = 300;
@@ -65,7 +65,7 @@ pub struct CheckPass {
     pub fetched: u64,
     /// Those that it has failed to store.
     pub unfetched: u64,
-    /// Versions that only the target has, and that are older than the records of deletions.
+    /// Versions that only the target has, and that this site may have deleted long ago, or never had.
     pub too_old: u64,
     /// This site's versions that the target lacks.
     pub missing: u64,

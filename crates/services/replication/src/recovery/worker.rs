@@ -9,6 +9,7 @@ use types::BucketId;
 
 use super::state::{CheckPass, CheckStage, LinkRecovery, RefillPass, shortened};
 use crate::error::ReplicationError;
+use crate::fault::LinkOutage;
 use crate::handle::{LinkStatus, Replication};
 use crate::sink::LinkSink;
 use crate::target::ReplicationTarget;
@@ -188,8 +189,8 @@ impl RecoveryWorker {
         self.schedules.entry((target.bucket_id, target.name.clone())).or_default()
     }
 
-    async fn open(&self, link: &LinkStatus) -> Result<LinkSink, String> {
-        let opened = self.replication.open_listed(link).await.map_err(|error| error.to_string())?;
+    async fn open(&self, link: &LinkStatus) -> Result<LinkSink, LinkOutage> {
+        let opened = self.replication.open_listed(link).await?;
         Ok(LinkSink::new(self.replication.feeds.clone(), opened))
     }
 
@@ -202,7 +203,7 @@ impl RecoveryWorker {
         let Some(before) = before.filter(|_| began >= resume_at) else { return Ok(false) };
         let mut pass = before.clone();
         let advanced = async { self.open(link).await?.advance_refill(&mut pass).await }.await;
-        pass.error = advanced.as_ref().err().map(|cause| shortened(cause));
+        pass.error = advanced.as_ref().err().map(|cause| shortened(&cause.to_string()));
         let save = |recovery: &mut LinkRecovery| {
             if recovery.refill.as_ref() == Some(before) {
                 recovery.refill = Some(pass.clone());
@@ -243,7 +244,7 @@ impl RecoveryWorker {
         let Some(before) = before.filter(|_| began >= resume_at) else { return Ok(false) };
         let mut pass = before.clone();
         let advanced = async { self.open(link).await?.advance_check(&mut pass).await }.await;
-        pass.error = advanced.as_ref().err().map(|cause| shortened(cause));
+        pass.error = advanced.as_ref().err().map(|cause| shortened(&cause.to_string()));
         let save = |recovery: &mut LinkRecovery| {
             // A request may have replaced the pass during this page.
             if recovery.check.as_ref() != Some(before) {

@@ -19,7 +19,7 @@ use super::site::{HOUR, LARGE, SMALL, Site, content};
 use crate::wire;
 
 /// Deletes all shards on the first `count` drives. The parity covers one.
-async fn wipe(site: &Site, count: u64) {
+pub(super) async fn wipe(site: &Site, count: u64) {
     for drive in (1..=count).map(DriveId::new) {
         for shard in site.drives.list(drive, None, 1000).await.expect("the shards") {
             site.drives.delete(drive, shard.id).await.expect("a deletion");
@@ -38,7 +38,7 @@ async fn file_task(site: &Site, home: BucketId, margin: u8, blob: BlobId) {
     site.write_record(repair::key(Home::of(home), margin, blob), task.encode()).await;
 }
 
-async fn pair_with_object() -> Pair {
+pub(super) async fn pair_with_object() -> Pair {
     let pair = Pair::new().await;
     pair.primary.create("photos", BucketSetup::default()).await;
     pair.primary.put("photos", "key", &content(SMALL, 1)).await;

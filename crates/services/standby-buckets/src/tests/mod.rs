@@ -1,6 +1,7 @@
 //! Two engines on simulated disks, and a line that loses, repeats and delays calls. The judge is what clients read.
 
 mod following;
+mod healing;
 mod keeping;
 mod line;
 mod losses;
@@ -8,5 +9,6 @@ mod model;
 mod ordering;
 mod own_data;
 mod pair;
+mod seals;
 mod site;
 mod view;

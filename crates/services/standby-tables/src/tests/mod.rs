@@ -2,6 +2,7 @@
 
 mod bed;
 mod model;
+mod positions;
 mod roles;
 
 use std::sync::OnceLock;

@@ -128,20 +128,21 @@ fn details(call: &Call, backup: &Transfer) -> Json {
     let TransferKind::Backup { name, expires_at_ms, is_deleted, .. } = &backup.kind else {
         return Json::Null;
     };
+    let failure = backup.final_failure().map(|failure| failure.message.as_str());
     json!({
         "BackupArn": arn(call, backup),
         "BackupName": name,
         "BackupSizeBytes": backup.bytes,
-        // DynamoDB has no status for a backup that has failed.
+        // DynamoDB has no status for a backup that has failed, or is lost.
         "BackupStatus": match backup.status() {
             TransferStatus::Running => "CREATING",
-            TransferStatus::Complete if !is_deleted => "AVAILABLE",
+            TransferStatus::Complete if !is_deleted && !backup.is_lost => "AVAILABLE",
             TransferStatus::Complete | TransferStatus::Failed => "DELETED",
         },
         "BackupType": if expires_at_ms.is_some() { "SYSTEM" } else { "USER" },
         "BackupCreationDateTime": seconds(backup.began_at_ms),
         "BackupExpiryDateTime": expires_at_ms.map(seconds),
-        "FailureMessage": backup.final_failure().map(|failure| &failure.message),
+        "FailureMessage": failure.or(backup.is_lost.then_some(table_backups::LOST_FILES)),
     })
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use clap::{Args, Subcommand};
 use control::site::{
-    AddSite, ChangeSite, DiscardKept, GetSiteStatus, ListKept, PairStatus, PromoteSite,
+    AddSite, ChangeSite, DiscardKept, GetSiteStatus, KeptCause, ListKept, PairStatus, PromoteSite,
     RecoverKept, RejoinSite, RemoveSite, SiteStatus, SwitchOver,
 };
 use control::{Operation, SecretUrl};
@@ -117,7 +117,7 @@ pub struct SwitchoverArgs {
 /// `site promote`.
 #[derive(Debug, Args)]
 pub struct PromoteArgs {
-    /// Promote even a standby whose copy is unfinished.
+    /// Promote even a standby whose copy is unfinished, or not known to be readable.
     #[arg(long)]
     accept_incomplete: bool,
     #[command(flatten)]
@@ -220,7 +220,11 @@ impl DiscardArgs {
     fn run(self) -> anyhow::Result<()> {
         let Self { id, asking } = self;
         let all = asking.call.ask(&ListKept)?.kept;
-        let named: Vec<_> = all.iter().filter(|kept| kept.id == id || kept.name == id).collect();
+        let mut named: Vec<_> =
+            all.iter().filter(|kept| kept.id == id || kept.name == id).collect();
+        if named.iter().any(|kept| kept.cause != KeptCause::Removed) {
+            named.retain(|kept| kept.cause != KeptCause::Removed);
+        }
         ensure!(!named.is_empty(), "nothing named {id:?} is kept here: see `undercroft site kept`");
         let found = named.iter().find(|kept| kept.id == id || named.len() == 1);
         let found = found.with_context(|| {

@@ -4,8 +4,8 @@ use std::fmt::{self, Write as _};
 
 use anyhow::{bail, ensure};
 use control::site::{
-    CopyProgress, KeptCause, KeptInfo, KeptList, OrderRefusal, PairStatus, PartStatus, RoleName,
-    Shortfall, SiteStatus,
+    CopyProgress, CopyStateName, CopyStatus, KeptCause, KeptInfo, KeptList, OrderRefusal,
+    PairStatus, PartStatus, RoleName, Shortfall, SiteStatus,
 };
 use types::units::TimeSpan;
 
@@ -45,6 +45,24 @@ fn loss_text(ms: u64) -> String {
 fn list(heading: &str, entries: &[Shortfall]) -> Vec<String> {
     let heading = entries.first().map(|_| heading.to_owned());
     heading.into_iter().chain(entries.iter().map(|entry| format!("  * {entry}"))).collect()
+}
+
+/// Whether every part has arrived once. The loss is unknown all the same while the copy is not readable.
+fn has_arrived(pair: &PairStatus) -> bool {
+    pair.parts.iter().all(|part| part.loss_ms.is_some())
+}
+
+fn copy_text(CopyStatus { state, evidence, age_ms }: &CopyStatus) -> String {
+    let age = loss_text(*age_ms);
+    match state {
+        CopyStateName::Readable => {
+            format!("The standby's objects are readable: {evidence}, at most {age} ago.")
+        }
+        CopyStateName::Lost => format!("Objects of the standby cannot be read: {evidence}."),
+        CopyStateName::Unknown => {
+            format!("Whether the standby can read its objects is unknown: {evidence}.")
+        }
+    }
 }
 
 fn leads(role: RoleName) -> bool {
@@ -88,6 +106,13 @@ pub(super) fn before_promotion(
             "This gives up at most the writes that {url} has taken in the last {}.",
             loss_text(ms)
         ),
+        (None, RoleName::Standby) if has_arrived(pair) => {
+            let oldest_ms = pair.parts.iter().filter_map(|part| part.loss_ms).max().unwrap_or(0);
+            format!(
+                "This gives up the writes that {url} has taken in the last {}, and may give up older ones.",
+                loss_text(oldest_ms)
+            )
+        }
         (None, RoleName::Standby) if !accepts_incomplete => bail!(
             "this site has no whole copy, so what it lacks is unknown; --accept-incomplete promotes it all the same"
         ),
@@ -95,6 +120,9 @@ pub(super) fn before_promotion(
             "This site may have no whole copy: any bucket, table or key may be missing.".to_owned()
         }
     }];
+    if pair.role == RoleName::Standby && pair.copy.state != CopyStateName::Readable {
+        consequences.push(copy_text(&pair.copy));
+    }
     consequences.extend(list("This site also lacks:", &pair.missing));
     if pair.role == RoleName::Standby {
         consequences.extend(list("These exist only at the other site:", &pair.left_behind));
@@ -149,7 +177,13 @@ pub(super) fn before_discarding(kept: &KeptInfo) -> String {
     let KeptInfo { kind, name, account, .. } = kept;
     let cause = match kept.cause {
         KeptCause::Deleted => "was deleted at the primary",
-        KeptCause::Unsent => "has changes that never reached the other site",
+        KeptCause::Unsent => "has changes or bytes that the other site lacks",
+        KeptCause::Removed => {
+            return format!(
+                "These versions were removed from the bucket {name} of tenant {account} lately. If that bucket is \
+                 deleted next, `undercroft site recover` cannot bring them back."
+            );
+        }
     };
     format!("The {kind} {name} of tenant {account} {cause}. This is its only copy.")
 }
@@ -171,9 +205,11 @@ impl Render for SiteStatus {
             Some(ms) => {
                 format!("A failover would lose at most the writes of the last {}.", loss_text(ms))
             }
+            None if has_arrived(pair) => "The loss of a failover is unknown.".to_owned(),
             None => "No standby has a whole copy, so the loss of a failover is unknown.".to_owned(),
         });
         lines.extend(pair.parts.iter().map(part_line));
+        lines.extend(has_arrived(pair).then(|| copy_text(&pair.copy)));
         lines.extend(list("The standby lacks:", &pair.missing));
         lines.extend(list("These stay where they are:", &pair.left_behind));
         lines.extend(list("These wait at the standby:", &pair.waiting_at_standby));
@@ -195,7 +231,7 @@ fn part_line(PartStatus { name, loss_ms, copying, error }: &PartStatus) -> Strin
     format!("  {name:8} {}", facts.join("; "))
 }
 
-columns!(KeptInfo: id, kind, name, account, cause, kept_at_ms, expires_at_ms);
+columns!(KeptInfo: id, kind, name, account, cause, size_bytes, kept_at_ms, expires_at_ms);
 
 impl Render for KeptList {
     fn render(&self, out: &mut String) -> fmt::Result {

@@ -11,7 +11,9 @@ use membership::version::SPEAKS;
 use placement::Layout;
 use runtime::disk::Disk;
 use serde::Deserialize;
+use tenancy::site::SiteRecord;
 
+use super::pair::OtherSiteOfPair;
 use crate::metadata::error::MetadataError;
 
 /// See the module.
@@ -50,6 +52,11 @@ impl<'a> BackupFile<'a> {
 
     pub(super) fn layout(&self) -> Result<Layout, MetadataError> {
         Ok(self.parsed(control::LAYOUT)?.unwrap_or_else(Layout::empty))
+    }
+
+    /// The other site, if the cluster was paired.
+    pub(super) fn other_site(&self) -> Result<Option<OtherSiteOfPair>, MetadataError> {
+        Ok(self.parsed::<SiteRecord>(control::SITE)?.map(Into::into))
     }
 
     /// The machines that belonged to the cluster.

@@ -1,9 +1,9 @@
 //! A rehearsal of a recovery, in a spare directory.
 //!
-//! It restores the backup into a store of its own, and starts an engine without drives, workers or peers on it. So nothing
-//! can reach the living cluster or its database, and only this file's reads reach a target.
+//! It restores the backup into a store of its own, and starts an engine without workers or peers on it. So nothing can reach
+//! the living cluster or its database. The engine searches the old drives, and replication reads the targets, each by the
+//! steps of a real recovery.
 
-use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -14,11 +14,9 @@ use host::cluster::{CLOSE_DEADLINE, Found, Remake, Target, look_at};
 use host::places::Mode;
 use keys::Keyring;
 use kv::{Kv, control};
-use net::LocalTransport;
-use object_check::Subject;
 use objects::{Engine, EngineConfig, LostVersion, UpkeepOptions};
 use outbound::OutboundClient;
-use replication::{Replication, TargetReader};
+use replication::{LinkRehearsal, RehearsalDepth, RehearsedRefill, Replication};
 use runtime::disk::Disk;
 use runtime::{Runtime, Throttle};
 use serde::Serialize;
@@ -26,10 +24,14 @@ use tenancy::Gate;
 use types::UnixMillis;
 
 use super::backup::BackupFile;
+use super::finish::{DoubtfulVersions, unfetched_versions};
 use super::keyring::Keyrings;
 use super::lost::{MissingVersion, OnMissing};
+use super::old_drives::OldDrives;
+use super::pair::OtherSiteOfPair;
 use super::plan::fill;
-use crate::check::{BackupContents, DriveProgress, OldShards, check_restored};
+use crate::buckets::link_recovery::LinkCheckResult;
+use crate::check::{BackupContents, check_restored};
 use crate::metadata::outbound as targets;
 use crate::operation::Progress;
 
@@ -37,6 +39,8 @@ use crate::operation::Progress;
 const ENGINE_MEMORY_BYTES: usize = 64 << 20;
 /// Versions that the targets are asked for at once.
 const AT_ONCE: usize = 16;
+/// The most versions whose unknown fate the report explains.
+const DOUBTS_MAX: usize = 20;
 
 /// A rehearsal.
 pub struct Drill<'a> {
@@ -46,6 +50,10 @@ pub struct Drill<'a> {
     pub spare: &'a Path,
     /// Drives of the former cluster, which are only read.
     pub old_drives: &'a [PathBuf],
+    /// How much it reads of the targets' bytes.
+    pub depth: RehearsalDepth,
+    /// Whether versions that this site may have deleted make it incomplete.
+    pub doubtful: DoubtfulVersions,
     /// The way to the replication targets.
     pub outbound: OutboundClient,
     /// The disk of these directories.
@@ -74,18 +82,22 @@ pub struct DrillReport {
     pub has_root_keys: bool,
     /// Versions whose shards on the old drives suffice.
     pub from_old_drives: u64,
-    /// Other versions that a target holds.
+    /// Other versions whose bytes a target has supplied.
     pub from_targets: u64,
-    /// Versions and delete markers from after the backup that targets hold.
+    /// Versions and delete markers from after the backup that targets have supplied.
     pub later_versions: u64,
     /// Versions that neither has, as far as could be found out.
     pub missing_versions: u64,
     /// Their size.
     pub missing_bytes: u64,
-    /// Targets that could not be read, with the reason.
+    /// Targets and versions that could not be read, with the reason.
     pub obstacles: Vec<String>,
     /// The outside addresses to which the recovered cluster would send data.
     pub targets: Vec<String>,
+    /// Whether only samples of the targets' bytes were read.
+    pub is_sample: bool,
+    /// Set if the cluster was paired. The drill does not ask that site.
+    pub other_site: Option<OtherSiteOfPair>,
 }
 
 impl DrillReport {
@@ -99,15 +111,7 @@ impl DrillReport {
 struct AskedTarget {
     title: String,
     bucket: String,
-    reader: TargetReader,
-}
-
-/// A version, as both the check and the engine name it.
-#[derive(PartialEq, Eq, Hash)]
-struct VersionAddress {
-    bucket: String,
-    key: String,
-    version: String,
+    rehearsal: LinkRehearsal,
 }
 
 impl Drill<'_> {
@@ -145,9 +149,12 @@ impl Drill<'_> {
             access_keys: backup.records(control::ACCESS_KEY)?.len(),
             has_root_keys: keyring.as_ref().is_some_and(|found| found.root_keys(&record).is_some()),
             targets: targets::in_backup(&*self.disk, self.file)?,
+            is_sample: self.depth == RehearsalDepth::Sample,
+            other_site: backup.other_site()?,
             ..DrillReport::default()
         };
-        let shards = self.read_old_drives(backup.cluster(), progress)?;
+        let read = || OldDrives::read(&self.disk, self.old_drives, backup.cluster(), progress);
+        let old_drives = runtime::off_the_runtime(read)?;
 
         let mode = Mode::Serve { data: Vec::new(), accept_empty: Vec::new() };
         let remake = Remake::begin(&self.disk, &mode, self.spare)?;
@@ -157,11 +164,10 @@ impl Drill<'_> {
         let keyring = keyring.map(|found| found.keyring);
         let rehearsed = async {
             fill(&*self.disk, &self.runtime, &backup, &kv, progress).await?;
-            let unreadable =
-                self.check(&*kv, keyring.as_slice(), shards, progress, &mut report).await?;
-            let engine = self.start_engine(&kv, &backup, keyring).await?;
-            let asked =
-                self.ask_targets(&engine, &kv, unreadable, progress, on_missing, &mut report).await;
+            progress("checking the records");
+            report.contents = check_restored(&*kv, keyring.as_slice(), &self.runtime).await?;
+            let engine = self.start_engine(&kv, &backup, old_drives, keyring).await?;
+            let asked = self.find_versions(&engine, &kv, progress, on_missing, &mut report).await;
             engine.stop().await;
             asked
         }
@@ -172,56 +178,18 @@ impl Drill<'_> {
         Ok(report)
     }
 
-    fn read_old_drives(
-        &self,
-        cluster: &str,
-        progress: &Progress,
-    ) -> anyhow::Result<Option<OldShards>> {
-        if self.old_drives.is_empty() {
-            return Ok(None);
-        }
-        let report = |read: DriveProgress<'_>| {
-            progress(&format!(
-                "old drive {} of {}: {} bytes read",
-                read.number, read.total, read.bytes
-            ));
-        };
-        let read = || OldShards::read(&self.disk, self.old_drives, cluster, &report);
-        runtime::off_the_runtime(read).map(Some)
-    }
-
-    /// Checks the records. Returns the versions that the old drives lack; `None` without old drives.
-    async fn check(
-        &self,
-        kv: &dyn Kv,
-        keyrings: &[Keyring],
-        shards: Option<OldShards>,
-        progress: &Progress,
-        report: &mut DrillReport,
-    ) -> anyhow::Result<Option<HashSet<VersionAddress>>> {
-        progress("checking the records");
-        let mut unreadable = shards.is_some().then(HashSet::new);
-        let mut on_lost = |Subject { bucket, key, version }| {
-            let version = version.unwrap_or_else(|| "null".to_owned());
-            if let Some(unreadable) = &mut unreadable {
-                unreadable.insert(VersionAddress { bucket, key, version });
-            }
-        };
-        report.contents = check_restored(kv, keyrings, &self.runtime, shards, &mut on_lost).await?;
-        Ok(unreadable)
-    }
-
-    /// An engine for which every drive is away, so that it lists each version that needs shards.
+    /// An engine that is in the search for shards which follows each restore.
     async fn start_engine(
         &self,
         kv: &Arc<dyn Kv>,
         backup: &BackupFile<'_>,
+        old_drives: OldDrives,
         keyring: Option<Keyring>,
     ) -> anyhow::Result<Engine> {
-        let layout = backup.layout()?;
+        let layout = old_drives.join(backup.layout()?)?;
         let config = EngineConfig {
             kv: kv.clone(),
-            carrier: Arc::new(LocalTransport::new(HashMap::new())),
+            carrier: Arc::new(old_drives),
             geometry: objects::default_geometry(&layout),
             layout,
             runtime: self.runtime.clone(),
@@ -233,14 +201,16 @@ impl Drill<'_> {
             keys: KeySources { keyring, service: None },
             upkeep: UpkeepOptions::default(),
         };
-        Engine::start(config).await.context("the restored records cannot be opened")
+        let engine =
+            Engine::start(config).await.context("the restored records cannot be opened")?;
+        engine.set_adopting(true);
+        Ok(engine)
     }
 
-    async fn ask_targets(
+    async fn find_versions(
         &self,
         engine: &Engine,
         kv: &Arc<dyn Kv>,
-        unreadable: Option<HashSet<VersionAddress>>,
         progress: &Progress,
         on_missing: OnMissing<'_>,
         report: &mut DrillReport,
@@ -249,17 +219,11 @@ impl Drill<'_> {
         let mut from = None;
         loop {
             let page = engine.lost_versions(None, from.as_deref()).await?;
-            let (on_drives, wanted): (Vec<_>, Vec<_>) =
-                page.versions.into_iter().partition(|version| {
-                    unreadable
-                        .as_ref()
-                        .is_some_and(|all| !all.contains(&VersionAddress::of(version)))
-                });
-            report.from_old_drives += on_drives.len() as u64;
-            for versions in wanted.chunks(AT_ONCE) {
-                let are_held = find_at_targets(&mut targets, versions, &mut report.obstacles).await;
-                for (version, is_held) in versions.iter().zip(are_held) {
-                    if is_held {
+            report.from_old_drives += page.readable;
+            for versions in page.versions.chunks(AT_ONCE) {
+                let are_read = read_at_targets(&mut targets, versions, &mut report.obstacles).await;
+                for (version, is_read) in versions.iter().zip(are_read) {
+                    if is_read {
                         report.from_targets += 1;
                     } else {
                         report.missing_versions += 1;
@@ -268,7 +232,7 @@ impl Drill<'_> {
                     }
                 }
             }
-            if !wanted.is_empty() {
+            if !page.versions.is_empty() {
                 progress(&format!("{} versions found at targets", report.from_targets));
             }
             from = page.next;
@@ -278,7 +242,7 @@ impl Drill<'_> {
         }
     }
 
-    /// The targets that answer. Counts their later versions.
+    /// The targets that answer. Reads their later versions.
     async fn open_targets(
         &self,
         engine: &Engine,
@@ -304,13 +268,17 @@ impl Drill<'_> {
             let title = format!("bucket {}, target {}", link.target.bucket, link.target.name);
             progress(&format!("{title}: looking for versions from after the backup"));
             let opened = async {
-                let reader = replication.read_target(link).await?;
-                report.later_versions += reader.count_later().await?;
-                anyhow::Ok(reader)
+                let rehearsal = replication.rehearse(link, self.depth).await?;
+                let pass = LinkCheckResult::new(&rehearsal.fetch().await?);
+                report.later_versions += pass.fetched;
+                let unfetched = unfetched_versions(&pass, self.doubtful);
+                report.obstacles.extend(unfetched.iter().map(|what| format!("{title}: {what}")));
+                anyhow::Ok(rehearsal)
             };
             match opened.await {
-                Ok(reader) => {
-                    targets.push(AskedTarget { title, bucket: link.target.bucket.clone(), reader });
+                Ok(rehearsal) => {
+                    let bucket = link.target.bucket.clone();
+                    targets.push(AskedTarget { title, bucket, rehearsal });
                 }
                 Err(error) => report.obstacles.push(format!("{title} cannot be read: {error:#}")),
             }
@@ -319,37 +287,41 @@ impl Drill<'_> {
     }
 }
 
-impl VersionAddress {
-    fn of(version: &LostVersion) -> Self {
-        Self {
-            bucket: version.bucket.clone(),
-            key: version.key.clone(),
-            version: version.name.to_string(),
-        }
-    }
-}
-
-/// For each version, whether a target holds it. A target that fails is not asked again, and becomes an obstacle.
-async fn find_at_targets(
+/// For each version, whether a target has supplied its bytes. A target that fails is not asked again, and becomes an
+/// obstacle.
+async fn read_at_targets(
     targets: &mut Vec<AskedTarget>,
     versions: &[LostVersion],
     obstacles: &mut Vec<String>,
 ) -> Vec<bool> {
-    let mut are_held = vec![false; versions.len()];
+    let mut are_read = vec![false; versions.len()];
+    let mut doubts = vec![None; versions.len()];
     for target in std::mem::take(targets) {
-        let ask = async |(version, is_held): (&LostVersion, &bool)| {
-            if *is_held || version.bucket != target.bucket {
-                return Ok(*is_held);
+        let is_wanted = |at: &usize| !are_read[*at] && versions[*at].bucket == target.bucket;
+        let wanted = Vec::from_iter((0..versions.len()).filter(is_wanted));
+        let refills = wanted.iter().map(|at| target.rehearsal.refill(&versions[*at]));
+        let answers = match futures::future::try_join_all(refills).await {
+            Ok(answers) => answers,
+            Err(error) => {
+                obstacles.push(format!("{} cannot be read: {error}", target.title));
+                continue;
             }
-            target.reader.holds(version).await
         };
-        match futures::future::try_join_all(versions.iter().zip(&are_held).map(ask)).await {
-            Ok(answers) => {
-                are_held = answers;
-                targets.push(target);
+        for (at, answer) in wanted.into_iter().zip(answers) {
+            match answer {
+                RehearsedRefill::Readable(_) => are_read[at] = true,
+                RehearsedRefill::Lost => {}
+                RehearsedRefill::Unknown(cause) => {
+                    let key = &versions[at].key;
+                    doubts[at] =
+                        Some(format!("{} has not supplied {key:?}: {cause}", target.title));
+                }
             }
-            Err(error) => obstacles.push(format!("{} cannot be read: {error}", target.title)),
         }
+        targets.push(target);
     }
-    are_held
+    let open = doubts.into_iter().zip(&are_read).filter(|(_, is_read)| !**is_read);
+    let room = DOUBTS_MAX.saturating_sub(obstacles.len());
+    obstacles.extend(open.filter_map(|(doubt, _)| doubt).take(room));
+    are_read
 }

@@ -9,6 +9,8 @@ use membership::nodes::Node;
 use serde::{Deserialize, Serialize};
 
 use super::lost::{MissingVersion, OnMissing};
+use super::pair::OtherSiteOfPair;
+use crate::buckets::link_recovery::LinkCheckResult;
 use crate::buckets::links::{FetchLink, LinkInfo, ListLinks};
 use crate::handles::Control;
 use crate::metadata::error::{MetadataError, Outcome as _};
@@ -24,6 +26,8 @@ const POLL: Duration = Duration::from_millis(500);
 const REPORT_EVERY: Duration = Duration::from_secs(5);
 /// How long the command waits while all unfinished links fail. Their workers go on trying.
 const PATIENCE: Duration = Duration::from_secs(30);
+/// How long it waits for the other site of a pair to send another lost version. A primary searches every 30 s.
+const PAIR_PATIENCE: Duration = Duration::from_secs(45);
 
 /// Describes a cluster that was restored or recovered.
 #[derive(Debug, Serialize, Deserialize)]
@@ -42,6 +46,9 @@ pub struct RecoveryStatus {
     pub drives: usize,
     /// The outside addresses to which it sends data, one line each.
     pub targets: Vec<String>,
+    /// Set if it is paired.
+    #[serde(default)]
+    pub other_site: Option<OtherSiteOfPair>,
 }
 
 /// Declares that all machines have joined, and waits until their drives are searched for shards. Then it aborts the open
@@ -65,6 +72,10 @@ pub struct ListMissing {
     pub from: Option<String>,
 }
 
+/// Notes in the backups of tables whether their files are lost.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ExamineTableBackups;
+
 /// The reply to [`ListMissing`]. It may be empty although more pages follow.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct MissingPage {
@@ -78,9 +89,18 @@ pub struct MissingPage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LaterVersions {
     /// They return.
-    Fetch,
+    Fetch(DoubtfulVersions),
     /// The operator wants the state of the backup.
     Leave,
+}
+
+/// What follows from versions that only a target has, and that this site may have deleted. None of them is fetched.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DoubtfulVersions {
+    /// The recovery is incomplete.
+    Report,
+    /// The operator does without them.
+    Skip,
 }
 
 /// The outcome of a recovery.
@@ -96,6 +116,8 @@ pub struct Recovered {
     pub missing_bytes: u64,
     /// Multipart uploads that were open at the backup, and have lost a part.
     pub aborted_uploads: u64,
+    /// Set if the cluster is paired.
+    pub other_site: Option<OtherSiteOfPair>,
 }
 
 impl Recovered {
@@ -123,6 +145,7 @@ impl Operation for GetRecovery {
             machines: members.count().max(1),
             drives: layout.map_or(0, |(layout, _)| layout.drives.len()),
             targets: outbound::in_store(kv).await?,
+            other_site: tenancy::site::read(kv).await?.map(|(site, _)| site.into()),
         })
     }
 }
@@ -159,6 +182,17 @@ impl Operation for ListMissing {
     }
 }
 
+impl Operation for ExamineTableBackups {
+    const NAME: &'static str = "examine_table_backups";
+    type Reply = ();
+    type Error = MetadataError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        let Some(backups) = &control.table_backups else { return Ok(()) };
+        Ok(backups.examine_backups().await.map_err(anyhow::Error::from)?)
+    }
+}
+
 /// The state of the running cluster; `None` if this machine is stopped.
 ///
 /// # Errors
@@ -182,10 +216,21 @@ pub async fn finish_recovery(
         let searched = ask(place, &SearchDrives, progress).await?;
         recovered.obstacles.extend(searched.obstacle);
         recovered.aborted_uploads = searched.aborted_uploads;
-        if later == LaterVersions::Fetch {
-            fetch_from_targets(place, progress, &mut recovered).await?;
+        if let LaterVersions::Fetch(doubtful) = later {
+            fetch_from_targets(place, doubtful, progress, &mut recovered).await?;
         }
-        list_missing(place, progress, on_missing, &mut recovered).await?;
+        recovered.other_site = ask(place, &GetRecovery, progress).await?.other_site;
+        if let Some(other) = &recovered.other_site {
+            await_other_site(place, other, progress).await?;
+        }
+        progress("looking for versions whose bytes are still missing");
+        let mut count = |version: MissingVersion| {
+            recovered.missing_versions += 1;
+            recovered.missing_bytes += version.bytes;
+            on_missing(version)
+        };
+        list_missing(place, progress, &mut count).await?;
+        ask(place, &ExamineTableBackups, progress).await?;
         Ok::<_, MetadataError>(recovered)
     };
     finished.await.or_outcome(
@@ -203,6 +248,7 @@ async fn ask<O: Operation>(
 
 async fn fetch_from_targets(
     place: &StorePlace,
+    doubtful: DoubtfulVersions,
     progress: &Progress,
     recovered: &mut Recovered,
 ) -> Result<(), MetadataError> {
@@ -241,17 +287,68 @@ async fn fetch_from_targets(
 
     for link in &links {
         recovered.links.push(summary(link));
-        let unfetched = link.check.as_ref().map_or(0, |check| check.unfetched + check.too_old);
         if link.is_recovering() {
             let why = link.recovery_error().unwrap_or("it makes no progress");
             recovered.obstacles.push(format!("{} is not finished: {why}", title(link)));
-        } else if unfetched > 0 {
-            let versions = counted(unfetched, "version", "versions");
-            let what = format!("{versions} from after the backup could not be fetched");
-            recovered.obstacles.push(format!("{}: {what}", title(link)));
+        } else if let Some(check) = &link.check {
+            let unfetched = unfetched_versions(check, doubtful);
+            recovered.obstacles.extend(unfetched.iter().map(|it| format!("{}: {it}", title(link))));
         }
     }
     Ok(())
+}
+
+/// What a complete pass has left at its target.
+pub(super) fn unfetched_versions(
+    check: &LinkCheckResult,
+    doubtful: DoubtfulVersions,
+) -> Vec<String> {
+    let versions = |count| counted(count, "version", "versions");
+    let mut left = Vec::new();
+    if check.unfetched > 0 {
+        left.push(format!(
+            "{} from after the backup could not be fetched: {}",
+            versions(check.unfetched),
+            check.reasons.join("; ")
+        ));
+    }
+    if check.too_old > 0 && doubtful == DoubtfulVersions::Report {
+        left.push(format!(
+            "only the target has {}, which this site may have deleted, or never had. Copy what you need with \
+             `undercroft mirror`, and give --skip-doubtful",
+            versions(check.too_old)
+        ));
+    }
+    left
+}
+
+/// Waits while the other site sends lost versions back. The sites do that by themselves.
+async fn await_other_site(
+    place: &StorePlace,
+    other: &OtherSiteOfPair,
+    progress: &Progress,
+) -> Result<(), MetadataError> {
+    let clock = &place.runtime.clock;
+    let mut fewest = u64::MAX;
+    let mut worked_at = clock.monotonic();
+    loop {
+        let mut missing = 0;
+        let mut count = |_| {
+            missing += 1;
+            Ok(())
+        };
+        list_missing(place, progress, &mut count).await?;
+        if missing < fewest {
+            fewest = missing;
+            worked_at = clock.monotonic();
+        }
+        if missing == 0 || clock.monotonic() >= worked_at + PAIR_PATIENCE {
+            return Ok(());
+        }
+        let versions = counted(missing, "version", "versions");
+        progress(&format!("waiting for the bytes of {versions} from {}", other.url));
+        clock.sleep(REPORT_EVERY).await;
+    }
 }
 
 fn title(link: &LinkInfo) -> String {
@@ -270,17 +367,11 @@ async fn list_missing(
     place: &StorePlace,
     progress: &Progress,
     on_missing: OnMissing<'_>,
-    recovered: &mut Recovered,
 ) -> Result<(), MetadataError> {
-    progress("looking for versions whose bytes are still missing");
     let mut request = ListMissing { from: None };
     loop {
         let page = ask(place, &request, progress).await?;
-        for version in page.versions {
-            recovered.missing_versions += 1;
-            recovered.missing_bytes += version.bytes;
-            on_missing(version)?;
-        }
+        page.versions.into_iter().try_for_each(&mut *on_missing)?;
         if page.next.is_none() {
             return Ok(());
         }

@@ -12,14 +12,17 @@ mod finish;
 mod keyring;
 mod lost;
 mod note;
+mod old_drives;
+mod pair;
 mod plan;
 
 pub use drill::{Drill, DrillReport};
 pub use finish::{
-    GetRecovery, LaterVersions, ListMissing, Recovered, RecoveryStatus, SearchDrives,
-    finish_recovery, recovery_status,
+    DoubtfulVersions, ExamineTableBackups, GetRecovery, LaterVersions, ListMissing, Recovered,
+    RecoveryStatus, SearchDrives, finish_recovery, recovery_status,
 };
 pub use keyring::{KeyringSources, Keyrings};
 pub use lost::{MissingVersion, OnMissing};
 pub use note::RecoveryNote;
+pub use pair::OtherSiteOfPair;
 pub use plan::{Founded, RecoveryPlan, RootKeys};

@@ -265,6 +265,17 @@ fn risks(takeover: &DriveTakeover, backup: &BackupFile<'_>) -> Result<Vec<String
                 .to_owned(),
         );
     }
+    risks.extend(backup.other_site()?.map(|other| match other.is_primary {
+        true => format!(
+            "This backup is of the standby of {}. If that site runs, it is simpler to pair it with a new, empty cluster.",
+            other.url
+        ),
+        false => format!(
+            "This backup is of a primary, whose standby {} has newer data. If that site runs, decline, and run \
+             `undercroft site promote` there.",
+            other.url
+        ),
+    }));
     let empty: Vec<_> = takeover.empty_directories().map(|dir| dir.display().to_string()).collect();
     if !empty.is_empty() {
         risks.push(format!(

@@ -194,10 +194,18 @@ impl Engine {
         if state.removed.is_some() && !source.revives && !source.is_import {
             return Err(ReplicaError::Removed.into());
         }
+        let mut kept = None;
         // A null version gets a new id.
-        if let Some(id) = state.id.filter(|_| source.name != VersionName::Null)
-            && let [Some(_)] = self.look([place.kept_key(id)]).await?
-        {
+        if let Some(id) = state.id.filter(|_| source.name != VersionName::Null) {
+            let [found] = self.look([place.kept_key(id)]).await?;
+            kept = StoredVersion::from_look_up(found, false)?;
+        }
+        // A snapshot must keep its content. An import may be a repair, which brings other bytes under the same ETag.
+        let is_same = |kept: &StoredVersion| {
+            let etag = kept.version.object().map(|object| object.etag);
+            !source.is_import && etag.is_some() && etag == source.etag
+        };
+        if !kept.as_ref().is_none_or(is_same) {
             return Err(ReplicaError::InSnapshot.into());
         }
         // The marker commits first, so the deleted version is never current.
@@ -212,6 +220,9 @@ impl Engine {
             ledger.revived_at = Some(state.revival_time(self.now()));
         }
         state.claim(&mut ledger);
+        if let Some(kept) = &kept {
+            ledger.take_from_snapshots(place, kept);
+        }
         let displaced = self.read_displaced(place, state.key).await?;
         Ok(displaced.map(|displaced| ReplicaPlace::Free(Box::new(ledger), Box::new(displaced))))
     }

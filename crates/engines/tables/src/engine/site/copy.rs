@@ -12,14 +12,14 @@ use types::{Revision, TableId, TableName};
 
 use super::SiteTables;
 use super::definitions::set_recovery;
-use super::replay::{Delivery, ReplicaStatus, advance, status_of};
+use super::replay::{Delivery, ReplicaStatus, advance};
 use super::session::{Conflicts, Session};
 use super::stored::{Renaming, StoredTable, is_full};
 use crate::engine::TableHandle;
 use crate::error::{Failure, SiteError};
 use crate::schema::site::{
-    CopyStage, FreshCopy, HIDDEN_PREFIX, KeepCause, LogPosition, OwnLog, Replica, SiteMark,
-    SiteState, Unsent,
+    CopyStage, FreshCopy, HIDDEN_PREFIX, KeepCause, LogPosition, OrderSharing, OwnLog, Replica,
+    SiteMark, SiteState, Unsent,
 };
 use crate::schema::site_log::{self, EntryKind, Header};
 
@@ -34,6 +34,9 @@ pub struct Beginning {
     pub copy: u64,
     /// The primary's newest revision. A fresh copy follows the log from there.
     pub newest: Revision,
+    /// The order that the primary offers for a fresh copy.
+    #[serde(default)]
+    pub order: OrderSharing,
 }
 
 /// The tables that have changes which the primary lacks, by their shared ids.
@@ -80,7 +83,12 @@ impl SiteTables {
             && self.unsent_tables(unsent).await?.is_empty();
         let position = |through| LogPosition { log: log.id, copy, through };
         let next = if is_at_start {
-            following(&session.state, position(log.start), 0)
+            let replica = Replica {
+                position: Some(position(log.start)),
+                order: log.standby.order,
+                ..Replica::default()
+            };
+            following(&session.state, replica)
         } else {
             let fresh = FreshCopy {
                 id: self.runtime().entropy.nonzero_u64(),
@@ -89,11 +97,15 @@ impl SiteTables {
                 items: 0,
                 unreadable: 0,
                 unsent,
+                order: match beginning.order {
+                    OrderSharing::Shared => self.possible_order().await?,
+                    OrderSharing::Separate => OrderSharing::Separate,
+                },
             };
             session.with_replica(|replica| replica.copy = Some(fresh))
         };
         session.store(next).await?;
-        status_of(&session)
+        self.status_of(&session).await
     }
 
     async fn discard_copy(&self, session: &mut Session<'_>) -> Result<(), SiteError> {
@@ -156,7 +168,11 @@ impl SiteTables {
             let is_done =
                 copy.stage == CopyStage::Revealing && self.reveal(&mut renaming, &tables).await?;
             let next = if is_done {
-                following(&session.state, copy.position, copy.unreadable)
+                let FreshCopy { position, unreadable, order, .. } = copy;
+                following(
+                    &session.state,
+                    Replica { position: Some(position), unreadable, copy: None, order },
+                )
             } else {
                 session.with_replica(|replica| replica.copy = Some(copy))
             };
@@ -277,11 +293,11 @@ fn unsent(state: &SiteState, beginning: &Beginning) -> Unsent {
     if own.floor <= shared { Unsent::After(shared) } else { Unsent::Unknown }
 }
 
-/// The state of a site whose visible tables are at `position`. It needs its own former log no more.
-fn following(state: &SiteState, position: LogPosition, unreadable: u64) -> SiteState {
+/// The state of a site whose visible tables are those of `replica`. It needs its own former log no more.
+fn following(state: &SiteState, replica: Replica) -> SiteState {
     let mut next = state.clone();
     next.log = None;
-    next.replica = Some(Replica { position: Some(position), unreadable, copy: None });
+    next.replica = Some(replica);
     next
 }
 

@@ -1,15 +1,17 @@
 //! Makes a standby's table like the primary's. All of it is pure.
 //!
 //! The numbers of indexes and streams, the spread over slices, the progress of filling and the recovery log belong to each
-//! site, whose store may be of another kind. The rest of the record is the primary's.
+//! site, whose store may be of another kind. The rest of the record is the primary's, and from format 5 on the order of
+//! scans too.
 
 use types::{Revision, TableId, UnixMillis};
 
 use crate::definition::Index;
 use crate::recovery::TableLog;
 use crate::schema::job::Work;
+use crate::schema::order::{OrderNumber, TakenOrder};
 use crate::schema::place::EXPIRY;
-use crate::schema::site::SiteMark;
+use crate::schema::site::{OrderSharing, SiteMark};
 use crate::schema::table::Table;
 use crate::settings::{Expiry, Settings};
 
@@ -20,7 +22,17 @@ pub(super) struct Followed {
 }
 
 /// An empty table with the primary's keys and indexes, which [`follow`] completes.
-pub(super) fn empty_like(primary: &Table, id: TableId, is_spread: bool) -> Table {
+pub(super) fn empty_like(
+    primary: &Table,
+    id: TableId,
+    may_spread: bool,
+    order: Option<TakenOrder>,
+) -> Table {
+    // In a spread table, the entries of local indexes lie with their items.
+    let is_spread = may_spread
+        && (order.is_none()
+            || primary.definition.local.is_empty()
+            || primary.has_entries_with_items());
     let mut definition = primary.definition.clone();
     definition.global.iter_mut().for_each(|index| index.is_filling = false);
     let settings = Settings {
@@ -32,12 +44,22 @@ pub(super) fn empty_like(primary: &Table, id: TableId, is_spread: bool) -> Table
     };
     let mut table = Table::new(id, primary.created_at_ms, definition, settings);
     table.shared_id = Some(primary.shared_id());
+    if order.is_some() {
+        // The indexes have the primary's numbers.
+        table.order_numbers = primary.order_numbers.clone();
+    }
+    table.order = order;
     table
 }
 
 /// `local` with the primary's indexes, expiry, stream and other settings, but its own recovery log. A stream that begins gets
 /// `site_tag`. `None` if the table has no number or no room left for an index or a stream.
-pub(super) fn follow(local: &Table, primary: &Table, site_tag: u16) -> Option<Followed> {
+pub(super) fn follow(
+    local: &Table,
+    primary: &Table,
+    site_tag: u16,
+    order: OrderSharing,
+) -> Option<Followed> {
     let own = &local.settings;
     let settings = Settings {
         counts_collections: own.counts_collections,
@@ -55,29 +77,37 @@ pub(super) fn follow(local: &Table, primary: &Table, site_tag: u16) -> Option<Fo
         followed.table.settings.is_expiry_filling = is_on;
         followed.jobs.push((EXPIRY, if is_on { Work::Fill } else { Work::Drop }));
     }
-    followed.follow_indexes(primary)?;
+    followed.follow_indexes(primary, order)?;
     followed.follow_stream(primary, site_tag)?;
     Some(followed)
 }
 
 impl Followed {
-    fn follow_indexes(&mut self, primary: &Table) -> Option<()> {
-        let is_among = |index: &Index, others: &[Index]| {
-            others.iter().any(|other| {
-                other.name == index.name
-                    && other.keys == index.keys
-                    && other.projected == index.projected
-            })
+    fn follow_indexes(&mut self, primary: &Table, order: OrderSharing) -> Option<()> {
+        let before = self.table.clone();
+        let is_copy_of = |own: &Index, wanted: &Index| {
+            own.name == wanted.name
+                && own.keys == wanted.keys
+                && own.projected == wanted.projected
+                && (order.is_separate() || before.order_number(own) == primary.order_number(wanted))
         };
-        let definition = &mut self.table.definition;
+        let Table { definition, order_numbers, .. } = &mut self.table;
         let wanted = &primary.definition.global;
-        let gone = definition.global.extract_if(.., |index| !is_among(index, wanted));
-        self.jobs.extend(gone.map(|index| (index.number, Work::Drop)));
+        let is_gone = |own: &mut Index| !wanted.iter().any(|index| is_copy_of(own, index));
+        for gone in definition.global.extract_if(.., is_gone) {
+            self.jobs.push((gone.number, Work::Drop));
+        }
+        order_numbers.retain(|numbers| definition.indexes().any(|it| it.number == numbers.own));
         for index in wanted {
-            if !is_among(index, &definition.global) {
-                let number = definition.take_number()?;
-                definition.global.push(Index { number, is_filling: true, ..index.clone() });
-                self.jobs.push((number, Work::Fill));
+            if before.definition.global.iter().any(|own| is_copy_of(own, index)) {
+                continue;
+            }
+            let number = definition.take_number()?;
+            definition.global.push(Index { number, is_filling: true, ..index.clone() });
+            self.jobs.push((number, Work::Fill));
+            let hashed = primary.order_number(index);
+            if !order.is_separate() && hashed != number {
+                order_numbers.push(OrderNumber { own: number, hashed });
             }
         }
         Some(())

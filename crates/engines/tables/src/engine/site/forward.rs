@@ -115,7 +115,7 @@ pub(super) fn table_entry(
     table: &Table,
     policy: PolicyChange,
 ) -> Result<SiteEntry, Failure> {
-    let payload = control::encode(&TablePayload { table: table.clone(), policy })?;
+    let payload = control::encode(&TablePayload { table: table.clone(), policy, order_key: None })?;
     Ok(SiteEntry { header: header(EntryKind::Table, place, table), payload })
 }
 

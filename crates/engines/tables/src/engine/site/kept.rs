@@ -15,6 +15,7 @@ use super::session::Session;
 use super::stored::{Renaming, StoredTable};
 use crate::error::{Failure, SiteError};
 use crate::recovery::TablePhase;
+use crate::schema::place::{counters, counts};
 use crate::schema::site::{KeepCause, KeptTable, SiteMark, SiteState};
 use crate::schema::table;
 
@@ -43,6 +44,19 @@ impl SiteTables {
     pub async fn kept(&self) -> Result<Vec<KeptTable>, Failure> {
         let all = control::read_all(self.kv(), control::KEPT_TABLE).await?;
         Ok(all.into_iter().map(|(kept, _)| kept).collect())
+    }
+
+    /// The bytes that the items of a kept table count; `None` if it is gone.
+    ///
+    /// # Errors
+    /// [`Failure`].
+    #[runtime::boxed]
+    pub async fn kept_bytes(&self, kept: &KeptTable) -> Result<Option<u64>, Failure> {
+        let place = TableRef::new(kept.account, kept.stored_as.clone());
+        let Some(stored) = StoredTable::read(self.kv(), place).await? else { return Ok(None) };
+        let keys = counters(stored.table.id, stored.table.settings.counts_by_slice);
+        let [_, bytes] = counts(&self.kv().multi_get(&keys).await?);
+        Ok(bytes.and_then(|bytes| u64::try_from(bytes).ok()))
     }
 
     /// The names of at most `max` tables of any tenant, without those that were set aside.

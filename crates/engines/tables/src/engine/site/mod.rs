@@ -13,6 +13,7 @@
 //!
 //! **A fresh copy** goes into hidden tables, which follow the log meanwhile, and then replace the former ones together
 //! (`copy.rs`). A table that the primary deleted, or that has changes which the primary lacks, is set aside (`kept.rs`).
+//! A copy brings no stream records, so the primary names the streams that have some (`positions.rs`).
 //!
 //! No method takes a proof: only the pair's other site and operators reach them.
 
@@ -22,6 +23,7 @@ mod deleting;
 mod forward;
 mod kept;
 mod mode;
+mod positions;
 mod replay;
 mod sending;
 mod session;
@@ -37,6 +39,7 @@ pub use copy::Beginning;
 pub use deleting::DeletingTables;
 pub(super) use forward::{Cause, forward_gap, forward_removal, forward_table, request_digest};
 pub(super) use mode::mark_of_new_table;
+pub use positions::LostPositions;
 pub use replay::{Delivery, ReplicaStatus};
 pub use sending::{CopyPage, LogPage, LoggedCommit};
 pub(super) use trimming::LOG_MAX_BYTES;

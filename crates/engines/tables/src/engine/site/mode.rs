@@ -9,7 +9,9 @@ use super::session::{Conflicts, Session};
 use super::stored::{Renaming, StoredTable, is_full};
 use crate::error::{Failure, SiteError};
 use crate::recovery::TablePhase;
-use crate::schema::site::{KeepCause, KeptTable, OwnLog, SiteMark, SiteState, TableMode};
+use crate::schema::site::{
+    KeepCause, KeptTable, OwnLog, SiteMark, SiteState, StandbyTables, TableMode,
+};
 
 /// The mark of a table that `batch` creates. The batch commits only in the present mode.
 pub(in crate::engine) async fn mark_of_new_table(
@@ -102,8 +104,11 @@ impl SiteTables {
                 if replica.is_some() || next.log.is_none() {
                     let id = self.runtime().entropy.nonzero_u64();
                     let start = self.kv().revision().await?;
-                    let base = replica.and_then(|replica| replica.position);
-                    next.log = Some(OwnLog { id, start, floor: start, base, confirmed: None });
+                    let base = replica.as_ref().and_then(|replica| replica.position);
+                    let order = replica.map(|replica| replica.order).unwrap_or_default();
+                    let standby = StandbyTables { order, copied_through: None };
+                    next.log =
+                        Some(OwnLog { id, start, floor: start, base, confirmed: None, standby });
                 }
             }
         }

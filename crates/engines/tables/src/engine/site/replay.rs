@@ -20,7 +20,8 @@ use crate::codec;
 use crate::engine::cached_table::{CachedTable, Growth};
 use crate::engine::{TableHandle, policies};
 use crate::error::{Failure, SiteError};
-use crate::schema::site::{KeepCause, Replica, SiteMark, TableMode};
+use crate::schema::order::TakenOrder;
+use crate::schema::site::{KeepCause, OrderSharing, Replica, SiteMark, TableMode};
 use crate::schema::site_log::{EntryKind, Header, PolicyChange, SiteEntry, TablePayload};
 use crate::schema::table;
 use crate::schema::transaction::{self, Quarter};
@@ -40,6 +41,9 @@ pub struct ReplicaStatus {
     pub version: Revision,
     /// The positions.
     pub replica: Replica,
+    /// The order that a fresh copy could have.
+    #[serde(default)]
+    pub possible_order: OrderSharing,
 }
 
 /// What a primary sends to a standby whose status it knows.
@@ -92,7 +96,7 @@ impl SiteTables {
     /// [`Failure::ReadOnly`] unless the tables follow; [`SiteError`].
     #[runtime::boxed]
     pub async fn replica_status(&self) -> Result<ReplicaStatus, SiteError> {
-        status_of(&self.follow_session().await?)
+        self.status_of(&self.follow_session().await?).await
     }
 
     /// Applies a delivery. After an error, a part of its commits may have been applied.
@@ -102,7 +106,7 @@ impl SiteTables {
     #[runtime::boxed]
     pub async fn apply(&self, delivery: Delivery) -> Result<ReplicaStatus, SiteError> {
         let mut session = self.follow_session().await?;
-        let status = status_of(&session)?;
+        let status = self.status_of(&session).await?;
         if status.version != delivery.expected || status.replica.receiving().is_none() {
             return Err(SiteError::Superseded);
         }
@@ -113,7 +117,30 @@ impl SiteTables {
         if status.replica.copy.is_some() {
             self.advance_copy(&mut session, &delivery).await?;
         }
-        status_of(&session)
+        self.status_of(&session).await
+    }
+
+    pub(super) async fn status_of(
+        &self,
+        session: &Session<'_>,
+    ) -> Result<ReplicaStatus, SiteError> {
+        let status = session.revision.zip(session.state.replica.clone());
+        let (version, replica) = status.ok_or(Failure::ReadOnly)?;
+        let possible_order = match replica.receiving_order() {
+            OrderSharing::Shared => OrderSharing::Shared,
+            OrderSharing::Separate => self.possible_order().await?,
+        };
+        Ok(ReplicaStatus { version, replica, possible_order })
+    }
+
+    /// Whether this site's format lets it share the order of scans.
+    ///
+    /// # Errors
+    /// Those of the store.
+    #[runtime::boxed]
+    pub async fn possible_order(&self) -> Result<OrderSharing, Failure> {
+        let may_share = tenancy::formats::is_format_5(self.kv()).await?;
+        Ok(if may_share { OrderSharing::Shared } else { OrderSharing::Separate })
     }
 
     pub(super) async fn follow_session(&self) -> Result<Session<'_>, SiteError> {
@@ -131,6 +158,8 @@ impl SiteTables {
         mut units: &[Unit<'_>],
     ) -> Result<(), SiteError> {
         let copy = session.state.replica.as_ref().and_then(|it| Some(it.copy.as_ref()?.id));
+        let order =
+            session.state.replica.as_ref().map(Replica::receiving_order).unwrap_or_default();
         let mut units_max = BATCH_ENTRIES;
         let mut conflicts = Conflicts::default();
         while !units.is_empty() {
@@ -138,7 +167,7 @@ impl SiteTables {
             let mut emptied = Vec::new();
             let batch = match group {
                 [Unit { entries: [entry], .. }] if !entry.header.kind.is_of_items() => {
-                    Some(self.table_batch(entry, copy).await?)
+                    Some(self.table_batch(entry, copy, order).await?)
                 }
                 _ => self.items_batch(group, copy, &mut emptied).await?,
             };
@@ -274,7 +303,12 @@ impl SiteTables {
     }
 
     /// The batch for an entry about a table as a whole. Applying the entry twice does no harm.
-    async fn table_batch(&self, entry: &SiteEntry, copy: Option<u64>) -> Result<Batch, SiteError> {
+    async fn table_batch(
+        &self,
+        entry: &SiteEntry,
+        copy: Option<u64>,
+        order: OrderSharing,
+    ) -> Result<Batch, SiteError> {
         let header = &entry.header;
         let found = StoredTable::read(self.kv(), place_of(header, copy)?).await?;
         let own = found.as_ref().filter(|found| found.table.shared_id() == header.shared_id);
@@ -293,7 +327,7 @@ impl SiteTables {
                     }
                     Some(_) => return Err(SiteError::Diverged("another table has the name")),
                 }
-                self.define(&mut renaming.batch, entry, own, copy).await?;
+                self.define(&mut renaming.batch, entry, own, copy, order).await?;
             }
             _ => return Err(SiteError::Diverged("the log has a gap")),
         }
@@ -307,9 +341,10 @@ impl SiteTables {
         entry: &SiteEntry,
         own: Option<&StoredTable>,
         copy: Option<u64>,
+        order: OrderSharing,
     ) -> Result<(), SiteError> {
         let header = &entry.header;
-        let TablePayload { table: primary, policy } =
+        let TablePayload { table: primary, policy, order_key } =
             serde_json::from_slice(&entry.payload).map_err(|_| Failure::Damaged)?;
         let place = place_of(header, copy)?;
         let entropy = &self.runtime().entropy;
@@ -326,7 +361,17 @@ impl SiteTables {
                 let keys = keys.ok_or(Failure::NoKeys)?;
                 batch.guard(keys.guard);
                 let id = TableId::new(entropy.nonzero_u64());
-                empty_like(&primary, id, self.inner().may_spread().await?).sealed_under(keys.newest)
+                let taken = match (order, &order_key) {
+                    (OrderSharing::Separate, _) => None,
+                    (OrderSharing::Shared, Some(key)) => {
+                        Some(TakenOrder::of(&primary, key, &keys.keys, &**entropy)?)
+                    }
+                    (OrderSharing::Shared, None) => {
+                        return Err(SiteError::Diverged("a table has come without its order"));
+                    }
+                };
+                let may_spread = self.inner().may_spread().await?;
+                empty_like(&primary, id, may_spread, taken).sealed_under(keys.newest)
             }
         };
         let days = recovery_days(&primary);
@@ -335,8 +380,9 @@ impl SiteTables {
             None => SiteMark::ReadOnly,
         };
         let site_tag = (entropy.nonzero_u64() as u16).max(1);
-        let Followed { mut table, jobs } = follow(&local.marked(Some(mark)), &primary, site_tag)
-            .ok_or(SiteError::Diverged("a table has no room for another index or stream"))?;
+        let Followed { mut table, jobs } =
+            follow(&local.marked(Some(mark)), &primary, site_tag, order)
+                .ok_or(SiteError::Diverged("a table has no room for another index or stream"))?;
         if copy.is_none() && days != recovery_days(&table) {
             let read = own.map_or(Revision(0), |own| own.revision);
             set_recovery(&mut table, days, read, self.runtime().clock.now());
@@ -352,12 +398,6 @@ impl SiteTables {
         }
         Ok(())
     }
-}
-
-pub(super) fn status_of(session: &Session<'_>) -> Result<ReplicaStatus, SiteError> {
-    let status = session.revision.zip(session.state.replica.clone());
-    let (version, replica) = status.ok_or(Failure::ReadOnly)?;
-    Ok(ReplicaStatus { version, replica })
 }
 
 /// Moves the position of the tables that receive.

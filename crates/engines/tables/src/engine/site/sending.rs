@@ -2,7 +2,7 @@
 
 use futures::future::try_join_all;
 use keys::generation_of;
-use kv::{Cursor, Direction, Entry, KeyRange, Slices};
+use kv::{Cursor, Direction, Entry, KeyRange, Slices, control};
 use tenancy::TableRef;
 use types::{Revision, hex};
 
@@ -12,11 +12,12 @@ use super::session::Session;
 use super::stored::StoredTable;
 use crate::engine::TableHandle;
 use crate::error::{Failure, SiteError};
+use crate::schema::order::ScanOrder;
 use crate::schema::place::{item_at, position_of};
 use crate::schema::site::{
     CopyCursor, CopyStage, LogPosition, OwnLog, SiteMark, SiteState, TableMode,
 };
-use crate::schema::site_log::{self, EntryKind, Header, PolicyChange, SiteEntry};
+use crate::schema::site_log::{self, EntryKind, Header, PolicyChange, SiteEntry, TablePayload};
 use crate::schema::table;
 
 /// Each costs the standby a commit.
@@ -110,7 +111,7 @@ impl SiteTables {
     async fn open_entry(&self, record: &Entry) -> Result<SiteEntry, Failure> {
         let (header, stored) = Header::split(&record.value).ok_or(Failure::Damaged)?;
         if !header.kind.is_of_items() {
-            return Ok(SiteEntry { header, payload: stored.to_vec() });
+            return self.with_order_key(SiteEntry { header, payload: stored.to_vec() }).await;
         }
         let keychain = &self.inner().config.keychain;
         let keys = keychain.of(header.owner, generation_of(stored)?).await?;
@@ -118,6 +119,23 @@ impl SiteTables {
         let place = site_log::seal_place(slice, site_log::number_of(&record.key), &header);
         let payload = keys.ok_or(Failure::NoKeys)?.open(&place, stored)?;
         Ok(SiteEntry { header, payload })
+    }
+
+    /// Adds the key of its order to the entry of a table's record.
+    async fn with_order_key(&self, mut entry: SiteEntry) -> Result<SiteEntry, Failure> {
+        if entry.header.kind != EntryKind::Table {
+            return Ok(entry);
+        }
+        let mut payload: TablePayload =
+            serde_json::from_slice(&entry.payload).map_err(|_| Failure::Damaged)?;
+        let recorded = self.inner().config.keychain.recorded(entry.header.owner).await?;
+        let keys = recorded.ok_or(Failure::NoKeys)?.keys;
+        // With a damaged key the table serves nobody. It must not hold up the others.
+        let order = ScanOrder::of(&payload.table, &keys);
+        let order = order.unwrap_or_else(|_| ScanOrder::own(payload.table.id, &keys));
+        payload.order_key = Some(order.sent_key());
+        entry.payload = control::encode(&payload)?;
+        Ok(entry)
     }
 
     /// Lets the log be trimmed up to a position in it that the standby has stored.
@@ -227,7 +245,8 @@ impl SiteTables {
                 continue;
             }
             let policy = PolicyChange::to(stored.policy(self.kv()).await?);
-            page.entries.push(table_entry(&stored.place, &stored.table, policy)?);
+            let entry = table_entry(&stored.place, &stored.table, policy)?;
+            page.entries.push(self.with_order_key(entry).await?);
             let TableRef { owner, name, .. } = stored.place;
             return Ok(Some(CopyCursor { owner, name, id: stored.table.id, after: None }));
         }

@@ -58,7 +58,7 @@ class Container:
         kind, *self.health_command = service.get("healthcheck", {}).get("test", image["Healthcheck"]["Test"])
         assert kind == "CMD", f"{name}: the image has no shell"
         self.port = service["ports"][0].rsplit(":", 1)[-1]
-        self.volumes = set(image["Volumes"]) | {entry.split(":")[1] for entry in service.get("volumes", [])}
+        self.volumes = set(image["Volumes"]) | {entry.split(":")[-1] for entry in service.get("volumes", [])}
         self.mount("ro" if service.get("read_only") else "rw")
 
     def mount(self, mode: str) -> None:

@@ -2,30 +2,21 @@
 
 use std::ops::Range;
 
-use bucket_rules::ReplicationRule;
 use futures::{StreamExt as _, TryStreamExt as _};
-use object_records::object::{Body, Object};
-use object_records::version::Version;
+use object_records::object::Object;
 use objects::{ChecksumKind, Etag, Failure, PartInfo};
 use s3_client::{
     S3Request, SourceBytes, UploadChecksum, UploadDescription, UploadError, UploadFeature,
     UploadLayout, UploadPart, UploadReceipt, UploadSource, UploadStep,
 };
 
-use crate::handle::SourceProof;
-use crate::link::{OpenLink, SendError, SendReason};
+use super::{ServerStore, VersionUpload, wire};
+use crate::fault::{SendError, SendRefusal};
 use crate::target::TargetKind;
-use crate::wire;
 
 struct VersionSource<'a> {
-    link: &'a OpenLink,
-    proof: &'a SourceProof,
-    key: &'a str,
-    version: &'a Version,
-    /// The version's object, without the properties that this kind of target refuses.
-    object: &'a Object,
-    class: Option<&'a str>,
-    reason: SendReason,
+    store: &'a ServerStore,
+    upload: VersionUpload<'a>,
 }
 
 enum SourceFault {
@@ -34,47 +25,20 @@ enum SourceFault {
     Failed(Failure),
 }
 
-impl OpenLink {
-    /// `None` if the version has been removed here.
-    pub(crate) async fn upload(
+impl ServerStore {
+    pub(super) async fn send_version(
         &self,
-        key: &str,
-        version: &Version,
-        object: &Object,
-        rule: &ReplicationRule,
-        reason: SendReason,
+        upload: VersionUpload<'_>,
     ) -> Result<Option<UploadReceipt>, SendError> {
-        let Some(proof) = &self.source else { return Ok(None) };
-        let kind = self.target.kind;
-        let mut object = object.clone();
-        // Other servers refuse a retention that has ended.
-        object
-            .lock
-            .retention
-            .take_if(|it| kind != TargetKind::Undercroft && it.until <= self.clock.now());
-        object.checksum.take_if(|it| !kind.takes(it.value.algorithm()));
-        let mut parts = Vec::new();
-        if matches!(object.body, Body::Parts(_)) {
-            parts = self.engine.export_parts(proof, key, version.name()).await?;
-            if parts.is_empty() {
-                return Ok(None);
-            }
-        }
-        let description = describe(&object, &parts, kind);
-        let class = rule.storage_class.as_deref();
-        let source =
-            VersionSource { link: self, proof, key, version, object: &object, class, reason };
-        match self.uploader.upload(&description, &source).await {
-            Ok(receipt) => {
-                metrics::counter!("undercroft_replication_sent_bytes_total").increment(object.len);
-                Ok(Some(receipt))
-            }
+        let description = describe(upload.object, upload.parts, self.kind);
+        match self.uploader.upload(&description, &VersionSource { store: self, upload }).await {
+            Ok(receipt) => Ok(Some(receipt)),
             Err(UploadError::Source(SourceFault::Gone)) => Ok(None),
             Err(UploadError::Source(SourceFault::Failed(failure))) => Err(failure.into()),
             Err(UploadError::Target(error)) => Err(error.into()),
-            Err(UploadError::WrongDigest | UploadError::WrongLength) => Err(SendError::Impossible(
-                "the bytes that were sent do not match its digest: run `undercroft check`",
-            )),
+            Err(UploadError::WrongDigest | UploadError::WrongLength) => {
+                Err(SendRefusal::WrongDigest.into())
+            }
         }
     }
 }
@@ -127,29 +91,29 @@ impl UploadSource for VersionSource<'_> {
     type Error = SourceFault;
 
     fn request(&self, step: UploadStep) -> S3Request {
-        let kind = self.link.target.kind;
-        let plain = || self.link.client.object(step.method(), self.key);
+        let VersionUpload { write, object, class, .. } = self.upload;
+        let kind = self.store.kind;
+        let plain = || self.store.client.object(step.method(), write.key);
         match step {
             UploadStep::Put | UploadStep::Begin => {
-                let request = self.link.write(step.method(), self.key, self.version, self.reason);
-                let request = wire::with_metadata(request, kind, self.object);
-                match self.class {
+                let request = self.store.write(step.method(), write);
+                let request = wire::with_metadata(request, kind, object);
+                match class {
                     Some(class) => request.header("x-amz-storage-class", class),
                     None => request,
                 }
             }
-            _ if !self.link.keeps_ids() => plain(),
+            _ if kind == TargetKind::S3 => plain(),
             UploadStep::Part | UploadStep::Abort => wire::of_replication(plain()),
             UploadStep::Complete => {
-                wire::with_identity(wire::of_replication(plain()), kind, self.version)
-                    .header("x-minio-replication-actual-object-size", self.object.len.to_string())
+                wire::with_identity(wire::of_replication(plain()), kind, write.version)
+                    .header("x-minio-replication-actual-object-size", object.len.to_string())
             }
         }
     }
 
     async fn read(&self, range: Range<u64>) -> Result<SourceBytes<SourceFault>, SourceFault> {
-        let bytes = self.link.engine.export_bytes(self.proof, self.key, self.version.name(), range);
-        let bytes = bytes.await.map_err(SourceFault::Failed)?.ok_or(SourceFault::Gone)?;
-        Ok(bytes.map_err(|error| SourceFault::Failed(Failure::Read(error))).boxed())
+        let bytes = self.upload.bytes.read(range).await.map_err(SourceFault::Failed)?;
+        Ok(bytes.ok_or(SourceFault::Gone)?.map_err(SourceFault::Failed).boxed())
     }
 }

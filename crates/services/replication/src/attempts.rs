@@ -5,19 +5,11 @@ use std::time::Duration;
 use objects::{Failure, StoreError};
 use types::ErrorKind;
 
-use crate::link::SendError;
+use crate::fault::{LinkOutage, SendError};
 use crate::sink::LinkSink;
 
 const ATTEMPTS_MAX: u32 = 3;
 const PAUSE: Duration = Duration::from_millis(250);
-
-/// The work on one version has failed.
-pub(super) enum VersionFault {
-    /// The pass notes this cause, and goes on.
-    Own(String),
-    /// The target or this site fails all versions alike, so the pass repeats its page later.
-    Outage(String),
-}
 
 fn may_pass(error: &SendError) -> bool {
     match error {
@@ -26,33 +18,37 @@ fn may_pass(error: &SendError) -> bool {
         SendError::Source(failure) => {
             [ErrorKind::Unavailable, ErrorKind::Unknown].contains(&failure.kind())
         }
-        SendError::Impossible(_) | SendError::TargetUnreadable => false,
+        SendError::Impossible(_) | SendError::TargetUnreadable | SendError::Unversioned => false,
     }
 }
 
 impl LinkSink {
-    pub(super) async fn persevere<T, F>(&self, attempt: impl Fn() -> F) -> Result<T, VersionFault>
+    /// The inner error is the version's own, after which a pass goes on.
+    pub(crate) async fn persevere<T, F>(
+        &self,
+        attempt: impl Fn() -> F,
+    ) -> Result<Result<T, SendError>, LinkOutage>
     where
         F: Future<Output = Result<T, SendError>>,
     {
         let mut attempts = 1;
         loop {
             let error = match Box::pin(attempt()).await {
-                Ok(done) => return Ok(done),
+                Ok(done) => return Ok(Ok(done)),
                 Err(error) => error,
             };
-            self.prober.require_working(&self.link, &error).await.map_err(VersionFault::Outage)?;
+            self.prober.require_working(&self.link, &error).await?;
             if may_pass(&error) && attempts < ATTEMPTS_MAX {
                 self.link.clock.sleep(PAUSE * attempts).await;
                 attempts += 1;
                 continue;
             }
-            return Err(match error {
-                SendError::Source(Failure::Fenced | Failure::Store(StoreError::Full)) => {
-                    VersionFault::Outage(error.to_string())
-                }
-                _ => VersionFault::Own(error.to_string()),
-            });
+            return match error {
+                SendError::Source(
+                    failure @ (Failure::Fenced | Failure::Store(StoreError::Full)),
+                ) => Err(failure.into()),
+                error => Ok(Err(error)),
+            };
         }
     }
 }

@@ -4,7 +4,7 @@ use object_records::name::VersionStamp;
 use object_records::object::Object;
 use object_records::replica::foreign_date_ns;
 use object_records::version::{self, Version, VersionName};
-use objects::{ChecksumAlgorithm, ObjectHeaders, RetentionMode, Tags};
+use objects::{ChecksumAlgorithm, ObjectHeaders, Retention, RetentionMode, Tags};
 use s3_client::S3Request;
 use s3_client::sign::encode;
 use time::UtcDateTime;
@@ -16,6 +16,7 @@ use crate::target::TargetKind;
 const NANOS_PER_MILLI: u64 = 1_000_000;
 /// The type that readers get for an object without one.
 pub(crate) const DEFAULT_TYPE: &str = "binary/octet-stream";
+pub(super) const HOLD_DOCUMENT: &str = "<LegalHold><Status>ON</Status></LegalHold>";
 
 impl TargetKind {
     /// The name of a version as the target spells it.
@@ -161,4 +162,10 @@ pub(crate) fn tagging_document(tags: &Tags) -> String {
         .iter()
         .map(|(key, value)| format!("<Tag><Key>{key}</Key><Value>{value}</Value></Tag>"));
     format!("<Tagging><TagSet>{}</TagSet></Tagging>", String::from_iter(tags))
+}
+
+pub(super) fn retention_document(retention: Retention) -> String {
+    let mode = mode_name(retention.mode);
+    let until = date_text(retention.until);
+    format!("<Retention><Mode>{mode}</Mode><RetainUntilDate>{until}</RetainUntilDate></Retention>")
 }

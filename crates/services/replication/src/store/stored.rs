@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use copy_verdict::ReplicaContent;
 use http::HeaderMap;
 use object_records::name::NameRecord;
-use object_records::object::Object;
 use object_records::replica::ReplicaState;
 use object_records::version;
 use objects::{
@@ -15,34 +15,44 @@ use objects::{
 use s3_client::{etag_is_digest, metadata_text};
 use types::UnixMillis;
 
-use crate::wire;
+use super::wire;
 
 /// An upload that is under way at a removal usually ends within this time.
 const LATE_UPLOAD_MAX_MS: u64 = 10_000;
 
+/// The user metadata in which a replica names the KMS key of its source, so that a fetch can use that key again.
+pub(crate) const KMS_KEY_METADATA: &str = "undercroft-kms-key";
+
 /// The headers in which a target describes a version.
-pub(super) struct StoredHeaders(pub(super) HeaderMap);
+pub(crate) struct StoredHeaders(pub(crate) HeaderMap);
 
 impl StoredHeaders {
     /// Empty if the header is missing.
-    pub(super) fn text(&self, name: &str) -> &str {
+    pub(crate) fn text(&self, name: &str) -> &str {
         self.0.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
     }
 
     /// Release 0.3 and other servers state none.
-    pub(super) fn state(&self) -> Option<ReplicaState> {
+    pub(crate) fn state(&self) -> Option<ReplicaState> {
         ReplicaState::parse(self.text(ReplicaState::HEADER))
     }
 
-    /// [`ReplicaState::Lost`] or [`ReplicaState::Offline`], if the target has the record of `object` without its bytes.
-    pub(super) fn loss_of(&self, object: &Object) -> Option<ReplicaState> {
-        let is_loss =
-            |state: &ReplicaState| matches!(state, ReplicaState::Lost | ReplicaState::Offline);
-        self.state().filter(is_loss).filter(|_| self.matches_bytes(object) == Some(true))
+    pub(crate) fn content(&self) -> ReplicaContent {
+        ReplicaContent {
+            len: self.text("content-length").parse().ok(),
+            etag: Etag::parse(self.text("etag").trim_matches('"')),
+            is_etag_digest: etag_is_digest(&self.0),
+            state: self.state(),
+        }
+    }
+
+    /// Whether the target has given the version an id of its own. A later write or deletion replaces any other.
+    pub(crate) fn is_versioned(&self) -> bool {
+        !["", "null"].contains(&self.text("x-amz-version-id"))
     }
 
     /// The first pieces that the target has lost.
-    pub(super) fn lost_pieces(&self) -> Vec<Range<u64>> {
+    pub(crate) fn lost_pieces(&self) -> Vec<Range<u64>> {
         let piece = |text: &str| {
             let (start, end) = text.split_once('-')?;
             Some(start.parse().ok()?..end.parse().ok()?)
@@ -51,7 +61,7 @@ impl StoredHeaders {
     }
 
     /// The checksum, if the request has asked for it.
-    pub(super) fn checksum(&self) -> Option<StoredChecksum> {
+    pub(crate) fn checksum(&self) -> Option<StoredChecksum> {
         ChecksumAlgorithm::ALL.into_iter().find_map(|algorithm| {
             let text = self.text(&format!("x-amz-checksum-{algorithm:?}").to_ascii_lowercase());
             let (text, parts) = text.split_once('-').unwrap_or((text, ""));
@@ -67,7 +77,7 @@ impl StoredHeaders {
     }
 
     /// The headers and the user metadata, as a write with them would store them.
-    pub(super) fn object_headers(&self) -> ObjectHeaders {
+    pub(crate) fn object_headers(&self) -> ObjectHeaders {
         let latin1 = |name: &str| {
             let value = self.0.get(name).filter(|value| !value.is_empty())?;
             Some(String::from_iter(value.as_bytes().iter().copied().map(char::from)))
@@ -88,12 +98,12 @@ impl StoredHeaders {
         }
     }
 
-    pub(super) fn is_marker(&self) -> bool {
+    pub(crate) fn is_marker(&self) -> bool {
         self.text("x-amz-delete-marker") == "true"
     }
 
-    pub(super) fn has_tags(&self) -> bool {
-        !["", "0"].contains(&self.text("x-amz-tagging-count"))
+    pub(crate) fn tag_count(&self) -> usize {
+        self.text("x-amz-tagging-count").parse().unwrap_or(0)
     }
 
     fn date(&self) -> Option<UnixMillis> {
@@ -101,12 +111,12 @@ impl StoredHeaders {
     }
 
     /// The header has whole seconds.
-    pub(super) fn has_date(&self, date: UnixMillis) -> bool {
+    pub(crate) fn has_date(&self, date: UnixMillis) -> bool {
         self.date() == Some(date.floor_to_second())
     }
 
     /// Whether the target has stored it well after the time `at` of this site. It compares ages, as the clocks may differ.
-    pub(super) fn is_written_after(&self, at: UnixMillis, now: UnixMillis) -> bool {
+    pub(crate) fn is_written_after(&self, at: UnixMillis, now: UnixMillis) -> bool {
         let their_now = UnixMillis::parse_rfc2822(self.text("date")).unwrap_or(now);
         self.date().is_some_and(|date| {
             their_now.0.saturating_sub(date.0) + LATE_UPLOAD_MAX_MS < now.0.saturating_sub(at.0)
@@ -114,30 +124,14 @@ impl StoredHeaders {
     }
 
     /// When the target stored it, on this site's clock.
-    pub(super) fn written_at(&self, now: UnixMillis) -> Option<UnixMillis> {
+    pub(crate) fn written_at(&self, now: UnixMillis) -> Option<UnixMillis> {
         let their_now = UnixMillis::parse_rfc2822(self.text("date")).unwrap_or(now);
         let age_ms = their_now.0.saturating_sub(self.date()?.0);
         Some(UnixMillis(now.0.saturating_sub(age_ms)))
     }
 
-    /// Whether the ETags prove equal or different bytes. Under KMS, or with other parts, equal bytes get another ETag.
-    pub(super) fn matches_etag(&self, own: Etag) -> Option<bool> {
-        let stored = Etag::parse(self.text("etag").trim_matches('"'))?;
-        let are_digests = stored.parts == 0 && own.parts == 0 && etag_is_digest(&self.0);
-        (stored == own || are_digests).then_some(stored == own)
-    }
-
-    /// Whether it has the bytes of `object`; `None` if only the bytes can tell.
-    pub(super) fn matches_bytes(&self, object: &Object) -> Option<bool> {
-        if self.text("content-length").parse::<u64>().is_ok_and(|len| len != object.len) {
-            return Some(false);
-        }
-        let is_same = self.matches_etag(object.etag)?;
-        (is_same || !object.replication.has_foreign_etag).then_some(is_same)
-    }
-
     /// A lock that the key may not read shows as none, and so confirms nothing.
-    pub(super) fn lock(&self) -> ObjectLock {
+    pub(crate) fn lock(&self) -> ObjectLock {
         let mode = [RetentionMode::Governance, RetentionMode::Compliance]
             .into_iter()
             .find(|mode| wire::mode_name(*mode) == self.text("x-amz-object-lock-mode"));
@@ -149,15 +143,27 @@ impl StoredHeaders {
     }
 
     /// Whether readers of both sides get the same headers and user metadata.
-    pub(super) fn has_headers(&self, own: &ObjectHeaders) -> bool {
+    pub(crate) fn has_headers(&self, own: &ObjectHeaders) -> bool {
+        self.other_header(own).is_none()
+    }
+
+    /// The name of a header that readers of both sides do not get alike.
+    pub(crate) fn other_header(&self, own: &ObjectHeaders) -> Option<String> {
         let sent = wire::user_headers(own).map(|(name, value)| (name, folded(value.as_bytes())));
         let user = self.0.iter().filter(|(name, _)| name.as_str().starts_with("x-amz-meta-"));
         let stored = user.map(|(name, value)| (name.to_string(), folded(value.as_bytes())));
         // Some servers drop empty values.
-        let has_value = |(_, value): &(String, String)| !value.is_empty();
-        let standard = wire::standard_headers(own);
-        BTreeMap::from_iter(sent.filter(has_value)) == BTreeMap::from_iter(stored.filter(has_value))
-            && standard.iter().all(|(name, value)| self.has_standard(name, value.as_deref()))
+        let counts = |(name, value): &(String, String)| {
+            !value.is_empty() && name.strip_prefix("x-amz-meta-") != Some(KMS_KEY_METADATA)
+        };
+        let sent = BTreeMap::from_iter(sent.filter(counts));
+        let stored = BTreeMap::from_iter(stored.filter(counts));
+        let other =
+            sent.keys().chain(stored.keys()).find(|name| sent.get(*name) != stored.get(*name));
+        let mut standard = wire::standard_headers(own).into_iter();
+        let other_standard =
+            standard.find(|(name, value)| !self.has_standard(name, value.as_deref()));
+        other.cloned().or(other_standard.map(|(name, _)| name.to_owned()))
     }
 
     fn has_standard(&self, name: &str, own: Option<&[u8]>) -> bool {
@@ -176,11 +182,11 @@ impl StoredHeaders {
     }
 
     /// Whether `record` notes the removal of this null version. The target keeps our dates.
-    pub(super) fn is_removed_by(&self, record: &NameRecord) -> bool {
+    pub(crate) fn is_removed_by(&self, record: &NameRecord) -> bool {
         if let Some(stamp) = record.stamp {
             let is_marker = self.is_marker();
             let has_content = match stamp.etag {
-                Some(etag) => !is_marker && self.matches_etag(etag) != Some(false),
+                Some(etag) => !is_marker && self.content().matches_etag(etag) != Some(false),
                 None => is_marker,
             };
             return has_content && self.has_date(stamp.date);
@@ -226,17 +232,6 @@ mod tests {
         let minute_old = stored(&[DATE, ("date", "Thu, 01 Jan 1970 00:01:05 GMT")]);
         assert!(minute_old.is_written_after(UnixMillis(800_000), UnixMillis(900_000)));
         assert!(!minute_old.is_written_after(UnixMillis(839_000), UnixMillis(900_000)));
-    }
-
-    #[test]
-    fn only_a_digest_proves_other_bytes() {
-        let other = Etag::of_md5([0x22; 16]);
-        let kms = ("x-amz-server-side-encryption", "aws:kms");
-        assert_eq!(stored(&[ETAG]).matches_etag(Etag::of_md5([0x11; 16])), Some(true));
-        assert_eq!(stored(&[ETAG]).matches_etag(other), Some(false));
-        assert_eq!(stored(&[ETAG, kms]).matches_etag(other), None);
-        assert_eq!(stored(&[ETAG]).matches_etag(Etag { parts: 2, ..other }), None);
-        assert_eq!(stored(&[]).matches_etag(other), None);
     }
 
     #[test]

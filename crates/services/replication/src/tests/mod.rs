@@ -1,0 +1,157 @@
+//! Links to a target in memory.
+
+mod bed;
+mod target;
+
+use feed::{DeliveryOutcome, FeedTuning};
+use objects::RetentionMode::{Compliance, Governance};
+use objects::{ObjectLock, Retention, RetentionMode, Tags};
+use runtime::{Entropy as _, Runtime, SimEntropy};
+use types::UnixMillis;
+
+use self::bed::{Bed, Written};
+use self::target::{Quirk, is_locked};
+use crate::fault::SendRefusal;
+use crate::store::{CopyName, CopyPlace, SettingChange, TargetStore as _};
+use crate::task::TaskKind;
+use crate::{TargetKind, TargetLimits};
+
+async fn minio() -> Bed {
+    Bed::new(TargetKind::Minio, TargetLimits::default()).await
+}
+
+fn retention(mode: RetentionMode, days: u64) -> Retention {
+    let today = Runtime::real().clock.now().0 / 86_400_000;
+    Retention::new(mode, UnixMillis((today + 2 + days) * 86_400_000))
+}
+
+fn tags(value: u64) -> Tags {
+    Tags::from([("stage".to_owned(), value.to_string())])
+}
+
+async fn sent(bed: &Bed, key: &str) -> Written {
+    let version = bed.put(key, ObjectLock::default()).await;
+    assert_eq!(bed.deliver(&version, TaskKind::Created).await, DeliveryOutcome::Done);
+    version
+}
+
+fn refused(refusal: SendRefusal) -> DeliveryOutcome {
+    DeliveryOutcome::Refused(refusal.to_string())
+}
+
+/// Whether `lock` forbids each deletion that `other` forbids.
+fn protects_like(lock: ObjectLock, other: ObjectLock) -> bool {
+    let has_retention = other.retention.is_none_or(|other| {
+        let is_as_strict = |mode| mode == Compliance || other.mode == Governance;
+        lock.retention.is_some_and(|own| own.until >= other.until && is_as_strict(own.mode))
+    });
+    has_retention && (lock.legal_hold == Some(true) || other.legal_hold != Some(true))
+}
+
+/// Makes a random change at the source, and returns its kind unless the lock there refuses it.
+async fn change_source(
+    bed: &Bed,
+    version: &Written,
+    roll: u64,
+    new: Retention,
+) -> Option<TaskKind> {
+    let engine = &bed.engine;
+    let is_locked = match roll % 4 {
+        0 => {
+            engine.put_object_tags(bed.on_version(version).await, tags(roll)).await.expect("tags");
+            return Some(TaskKind::Changed);
+        }
+        1 => engine.put_legal_hold(bed.on_version(version).await, roll % 3 == 1).await,
+        kind => {
+            let bypass = Some(bed.on(&version.key).await);
+            let new = (kind == 2).then_some(new);
+            engine.put_retention(bed.on_version(version).await, new, bypass).await
+        }
+    };
+    is_locked.ok().map(|()| TaskKind::Locked)
+}
+
+#[tokio::test]
+async fn no_change_at_either_end_weakens_a_replica() {
+    let bed = minio().await;
+    for seed in 0..200 {
+        let dice = SimEntropy::new(seed);
+        let version = sent(&bed, &seed.to_string()).await;
+        let replica = || bed.target.copy(&version.key).expect("a replica");
+        for _ in 0..8 {
+            let roll = dice.nonzero_u64() >> 8;
+            let mode = if dice.nonzero_u64().is_multiple_of(4) { Compliance } else { Governance };
+            let new = retention(mode, dice.nonzero_u64() % 9);
+            if dice.nonzero_u64().is_multiple_of(3) {
+                let place = CopyPlace { key: &version.key, name: CopyName::Theirs("") };
+                let change = match roll % 3 {
+                    0 => SettingChange::Hold,
+                    _ => SettingChange::Retention { retention: new, bypasses_governance: true },
+                };
+                // The target may refuse its own client.
+                let _ = bed.target.change(place, change).await;
+                continue;
+            }
+            let before = replica().lock;
+            let Some(kind) = change_source(&bed, &version, roll, new).await else { continue };
+            let outcome = bed.deliver(&version, kind).await;
+            let source = bed.source(&version).await;
+            assert!(protects_like(replica().lock, before), "seed {seed}");
+            assert_eq!(replica().tags, source.tags, "seed {seed}");
+            let is_complete = protects_like(replica().lock, source.lock);
+            assert_eq!(outcome == DeliveryOutcome::Done, is_complete, "seed {seed}: {outcome:?}");
+        }
+        if bed.remove(&version).await {
+            let was_locked = is_locked(replica().lock);
+            let outcome = bed.deliver(&version, TaskKind::Removed).await;
+            assert_eq!(bed.target.copy(&version.key).is_some(), was_locked, "seed {seed}");
+            assert_eq!(matches!(outcome, DeliveryOutcome::Refused(_)), was_locked, "seed {seed}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_lock_or_tags_that_the_target_only_accepts_are_no_success() {
+    let bed = minio().await;
+    let tagged = sent(&bed, "tagged").await;
+    *bed.target.quirk.lock() = Some(Quirk::IgnoresLocks);
+    let lock = ObjectLock { retention: Some(retention(Compliance, 1)), legal_hold: None };
+    let locked = bed.put("locked", lock).await;
+    for kind in [TaskKind::Created, TaskKind::Scanned] {
+        assert_eq!(bed.deliver(&locked, kind).await, refused(SendRefusal::WeakerLock));
+    }
+    *bed.target.quirk.lock() = Some(Quirk::IgnoresTags);
+    bed.engine.put_object_tags(bed.on_version(&tagged).await, tags(1)).await.expect("tags");
+    assert_eq!(bed.deliver(&tagged, TaskKind::Changed).await, refused(SendRefusal::OtherTags));
+}
+
+#[tokio::test]
+async fn a_backup_does_not_count_on_a_copy_without_a_version_id() {
+    let limits = TargetLimits { keeps_deleted: Some(true), ..TargetLimits::default() };
+    let bed = Bed::new(TargetKind::S3, limits).await;
+    sent(&bed, "kept").await;
+    *bed.target.quirk.lock() = Some(Quirk::GivesNoIds);
+    let version = bed.put("fragile", ObjectLock::default()).await;
+    for kind in [TaskKind::Created, TaskKind::Scanned] {
+        assert_ne!(bed.deliver(&version, kind).await, DeliveryOutcome::Done);
+    }
+}
+
+#[tokio::test]
+async fn the_walk_names_each_version_that_is_not_known_to_be_whole() {
+    let bed = minio().await;
+    let count = 2 * FeedTuning::SMALL.page_entries + 1;
+    for number in 0..count {
+        sent(&bed, &format!("whole-{number}")).await;
+    }
+    let keys =
+        async || bed.verify().await.map(|all| Vec::from_iter(all.into_iter().map(|it| it.key)));
+    assert_eq!(keys().await, [[""; 0]; 2]);
+
+    bed.put("unsent", ObjectLock::default()).await;
+    *bed.target.quirk.lock() = Some(Quirk::DropsMetadata);
+    sent(&bed, "bare").await;
+    assert_eq!(keys().await, [["unsent"], ["bare"]]);
+    *bed.target.quirk.lock() = Some(Quirk::HidesCopies);
+    assert_eq!(keys().await[0].len(), count + 2);
+}
