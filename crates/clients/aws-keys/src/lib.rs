@@ -18,7 +18,6 @@ use aws_config::ecs::EcsCredentialsProvider;
 use aws_config::imds::credentials::ImdsCredentialsProvider;
 use aws_config::profile::ProfileFileCredentialsProvider;
 use aws_config::provider_config::ProviderConfig;
-use aws_config::web_identity_token::WebIdentityTokenCredentialsProvider;
 use aws_credential_types::provider::SharedCredentialsProvider;
 use outbound::OutboundClient;
 use runtime::Clock;
@@ -51,6 +50,12 @@ pub enum KeySearchError {
     /// The variables contradict each other.
     #[error("AWS_ACCESS_KEY_ID is set, but AWS_SECRET_ACCESS_KEY is not")]
     NoSecret,
+    /// A profile has half a key.
+    #[error("the profile {0} has aws_access_key_id, but no aws_secret_access_key in the same file")]
+    HalfKey(String),
+    /// A web identity has no role.
+    #[error("a token file of a web identity is set, but neither AWS_ROLE_ARN nor role_arn is")]
+    NoRole,
     /// A file exists, and cannot be read or parsed.
     #[error("AWS's config or credentials file cannot be used: {0}")]
     Files(String),
@@ -102,18 +107,17 @@ impl KeySearch {
             .with_region(Some(Region::new(region)))
             .with_http_client(OutboundConnector::new(self.outbound.clone()));
         let origin = choice.origin.to_string();
+        let of_profile = |name: String, overlay: &str| {
+            let builder = ProfileFileCredentialsProvider::builder().configure(&config);
+            let builder = builder.profile_name(name).profile_files(files.with(overlay)?);
+            Ok::<_, KeySearchError>(SharedCredentialsProvider::new(builder.build()))
+        };
         let provider = match choice.origin {
             KeyOrigin::Fixed(key) => {
                 return Ok(Some(FoundKey { key: key.into(), region: choice.region }));
             }
-            KeyOrigin::Profile(name) => {
-                let builder = ProfileFileCredentialsProvider::builder().configure(&config);
-                let builder = builder.profile_name(name).profile_files(files.both()?);
-                SharedCredentialsProvider::new(builder.build())
-            }
-            KeyOrigin::WebIdentity => SharedCredentialsProvider::new(
-                WebIdentityTokenCredentialsProvider::builder().configure(&config).build(),
-            ),
+            KeyOrigin::Profile(name) => of_profile(name, "")?,
+            KeyOrigin::WebIdentity { profile, settings } => of_profile(profile, &settings)?,
             KeyOrigin::Container => SharedCredentialsProvider::new(
                 EcsCredentialsProvider::builder().configure(&config).build(),
             ),

@@ -30,10 +30,12 @@ impl ProfileFiles {
         }
     }
 
-    pub(crate) fn both(&self) -> Result<EnvConfigFiles, KeySearchError> {
+    /// Both files, and then `overlay`, whose settings take the place of theirs.
+    pub(crate) fn with(&self, overlay: &str) -> Result<EnvConfigFiles, KeySearchError> {
         let files = EnvConfigFiles::builder()
             .with_contents(EnvConfigFileKind::Config, text_of(&self.config)?)
-            .with_contents(EnvConfigFileKind::Credentials, text_of(&self.credentials)?);
+            .with_contents(EnvConfigFileKind::Credentials, text_of(&self.credentials)?)
+            .with_contents(EnvConfigFileKind::Credentials, overlay);
         Ok(files.build())
     }
 
@@ -63,7 +65,12 @@ fn text_of(file: &Result<String, String>) -> Result<&str, KeySearchError> {
 /// A missing file is empty.
 fn read_file(setting: &str, name: &str, variable: Variables<'_>) -> Result<String, String> {
     let usual = || Some(Path::new(&variable("HOME")?).join(".aws").join(name));
-    let Some(path) = variable(setting).map(PathBuf::from).or_else(usual) else {
+    // A unit or a pod expands no tilde.
+    let expanded = |path: String| match path.strip_prefix("~/").zip(variable("HOME")) {
+        Some((rest, home)) => Path::new(&home).join(rest),
+        None => PathBuf::from(path),
+    };
+    let Some(path) = variable(setting).map(expanded).or_else(usual) else {
         return Ok(String::new());
     };
     match std::fs::read_to_string(&path) {

@@ -158,6 +158,16 @@ impl VersionDetails {
         self.listed_difference(other).is_none()
     }
 
+    /// Removes the metadata that MinIO never stores, if `copy` lacks it, and returns its names.
+    pub(crate) fn take_dropped_by_minio(&mut self, copy: &Self) -> Vec<&'static str> {
+        let dropped = [
+            "x-amz-meta-x-amz-unencrypted-content-length",
+            "x-amz-meta-x-amz-unencrypted-content-md5",
+        ];
+        let lacking = dropped.into_iter().filter(|name| !copy.headers.contains_key(*name));
+        lacking.filter(|name| self.headers.remove(*name).is_some()).collect()
+    }
+
     /// A header that listings show, and in which the two differ.
     pub(crate) fn listed_difference<'a>(&'a self, other: &'a Self) -> Option<&'a str> {
         let comparable = |details: &Self, name: &str| {

@@ -306,6 +306,10 @@ impl KeyPair<'_> {
         Ok(())
     }
 
+    fn note_other_header(&self, name: &str, version: &ListedVersion) {
+        self.note(Severity::Left, &format!("its header `{name}` differs in the target"), version);
+    }
+
     /// The details from the listing, or else from the store.
     async fn details(
         &self,
@@ -354,6 +358,11 @@ impl KeyPair<'_> {
             if other.details.is_some() {
                 stored = self.describe(&**target, &self.to, other).await?;
             }
+            if self.job.target_kind.may_be_minio() {
+                for name in wanted.take_dropped_by_minio(&stored) {
+                    self.note_other_header(name, version);
+                }
+            }
             let header = wanted.unlisted_difference(&stored);
             let mendable = wanted.listed_difference(&stored).or(header.filter(|_| is_rewritten));
             if let Some(name) = mendable
@@ -363,11 +372,7 @@ impl KeyPair<'_> {
             }
             // Some servers drop or respell a header, so another copy would not help.
             if let Some(name) = mendable.or(header) {
-                self.note(
-                    Severity::Left,
-                    &format!("its header `{name}` differs in the target"),
-                    version,
-                );
+                self.note_other_header(name, version);
             }
         }
         if self.job.target_kind == StoreKind::S3 && wanted.class.is_some() && stored.class.is_none()

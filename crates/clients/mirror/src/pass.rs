@@ -14,9 +14,7 @@ use crate::plan::survey::BucketSurvey;
 use crate::plan::{Harm, Refusal};
 use crate::report::{BucketTally, Findings, Severity};
 use crate::run::{BucketPair, MirrorJob};
-use crate::stores::{
-    KeyAddress, ListedEntry, ListedKey, ListedVersion, NULL_ID, StoreKind, UnknownKeys,
-};
+use crate::stores::{KeyAddress, ListedEntry, ListedKey, ListedVersion, NULL_ID, UnknownKeys};
 use crate::sweep::{EXTRA, ExtraList};
 
 /// After this many calls in a row were given up, a side is down, and the pass ends.
@@ -257,8 +255,8 @@ impl MirrorPass {
         let mut from = KeyCursor::open(job, self, pair, Side::Source).await?;
         let mut to = KeyCursor::open(job, self, pair, Side::Target).await?;
         let is_source_empty = from.next.is_none();
-        // MinIO lists nothing below a prefix that is itself an object's key.
-        let may_hide_all = job.target_kind == StoreKind::Minio && !pair.to.key.is_empty();
+        // MinIO lists nothing below a prefix that is itself an object's key. Behind a proxy it passes for a plain S3.
+        let may_hide_all = job.target_kind.may_be_minio() && !pair.to.key.is_empty();
         let is_target_empty = to.next.is_none() && to.unknown.is_empty() && !may_hide_all;
         let mut tally = BucketTally { name: pair.name(), ..BucketTally::default() };
         let mut survey = BucketSurvey { name: pair.name(), ..BucketSurvey::default() };

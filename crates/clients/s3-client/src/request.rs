@@ -260,3 +260,36 @@ async fn read_whole(reply: Response<ReplyBody>) -> Result<HttpReply, S3Error> {
     }
     Ok(HttpReply { status: head.status, headers: head.headers, body })
 }
+
+#[cfg(test)]
+mod tests {
+    use outbound::{Endpoint, OutboundClient, ProxyRules, TrustedRoots};
+
+    use super::*;
+    use crate::{Credentials, DEFAULT_REGION};
+
+    #[test]
+    fn only_a_refusal_of_the_path_teaches_the_virtual_host() {
+        let clock = runtime::Runtime::real().clock;
+        let tls = TrustedRoots::empty().into_client().unwrap();
+        let outbound = OutboundClient::unguarded(tls, ProxyRules::default(), clock.clone());
+        let place = (Endpoint::parse("s3.test", 443, true).unwrap(), "bucket");
+        let key = Credentials {
+            access_key_id: "id".to_owned(),
+            secret_access_key: "secret".to_owned(),
+            session_token: None,
+        };
+        let client = BucketClient::new(outbound, clock, place, key, DEFAULT_REGION);
+        let request = client.object(Method::GET, "k");
+        for (code, host) in
+            [("SecondLevelDomainForbidden", Some("bucket.s3.test")), ("AccessDenied", None)]
+        {
+            let body = format!("<Error><Code>{code}</Code></Error>");
+            let error =
+                S3Error::of_reply(StatusCode::FORBIDDEN, &Default::default(), body.as_bytes());
+            let route = request.corrected(&client.route(), &error);
+            let path = RequestPath::InBucket("/k".to_owned());
+            assert_eq!(route.map(|it| it.address("bucket", &path).0.host).as_deref(), host);
+        }
+    }
+}

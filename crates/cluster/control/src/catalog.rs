@@ -421,6 +421,7 @@ mod tests {
             self.fleet(metadata::SearchDrives, "search_drives", Value::Null);
             let request = metadata::ListMissing { from: Some(x()) };
             self.fleet(request, "list_missing", json!({ "from": "x" }));
+            self.fleet(metadata::ExamineTableBackups, "examine_table_backups", Value::Null);
         }
     }
 

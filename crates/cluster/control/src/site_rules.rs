@@ -58,6 +58,7 @@ const ON_EVERY_SITE: &[&str] = &[
     "get_recovery",
     "search_drives",
     "list_missing",
+    "examine_table_backups",
     // The pair. These operations check the role themselves.
     "add_site",
     "change_site",

@@ -57,12 +57,17 @@ kinds! {
     Replicated = 18 "Replication:OperationCompletedReplication";
     /// Replication has given the version up.
     ReplicationFailed = 19 "Replication:OperationFailedReplication";
+    /// `upgrade seal` has encrypted a version. That is no event, and only a standby needs it.
+    Sealed = 20 "";
 }
 
 impl ChangeKind {
     /// Whether `pattern`, such as `s3:ObjectCreated:*` or `s3:ObjectCreated:Put`, selects this kind.
     pub fn is_selected_by(self, pattern: &str) -> bool {
         let Some(pattern) = pattern.strip_prefix("s3:") else { return false };
+        if self == Self::Sealed {
+            return false;
+        }
         match pattern.strip_suffix(":*") {
             Some(group) => self.name().split_once(':').is_some_and(|(own, _)| own == group),
             None => pattern == self.name(),

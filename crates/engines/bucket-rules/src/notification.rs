@@ -209,6 +209,7 @@ mod tests {
         assert!(!rule.selects(ChangeKind::Put, "day=2 a/x"));
         assert!(!rule.selects(ChangeKind::Tagged, "day=1 a/x"));
         assert!(!ChangeKind::Expired.is_selected_by("s3:ObjectRemoved:*"));
+        assert!(!ChangeKind::Sealed.is_selected_by("s3:"));
     }
 
     fn for_minio(prefix: &str, suffix: &str) -> NotificationRule {

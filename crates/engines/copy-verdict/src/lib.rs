@@ -19,7 +19,7 @@ mod shards;
 mod site;
 mod verdict;
 
-pub use reading::{BodyDigests, compare_bytes, read_whole};
+pub use reading::{BodyDigests, PartsReading, compare_bytes, read_whole};
 pub use replica::{ReplicaAnswer, ReplicaContent, UploadEcho};
 pub use shards::ShardTally;
 pub use site::{CensusFacts, RepairQueue, SearchScope};

@@ -1,6 +1,6 @@
 //! Judges a copy by reading it. A read that fails is an error, which only its caller can interpret.
 
-use blobs::digest::{ChecksumValue, Hasher};
+use blobs::digest::{ChecksumValue, Hasher, composite};
 use bytes::Bytes;
 use futures::TryStreamExt as _;
 use futures::stream::BoxStream;
@@ -45,7 +45,45 @@ pub async fn read_whole<E>(
     Ok(verdict_of(len == expected.len && has_digests))
 }
 
-/// Reads `copy` beside the `original`, up to their first difference.
+/// Reads a copy whose digest is one of its parts' digests.
+pub struct PartsReading {
+    len: u64,
+    expected_len: u64,
+    expected: ChecksumValue,
+    parts: Vec<ChecksumValue>,
+}
+
+impl PartsReading {
+    /// For a copy of `len` bytes. `expected` is a composite checksum, or the MD5 in an ETag.
+    pub fn new(len: u64, expected: ChecksumValue) -> Self {
+        Self { len: 0, expected_len: len, expected, parts: Vec::new() }
+    }
+
+    /// Reads all of the next part.
+    ///
+    /// # Errors
+    /// That of the stream.
+    pub async fn read<E>(&mut self, mut part: BoxStream<'_, Result<Bytes, E>>) -> Result<(), E> {
+        let mut hasher = Hasher::new(false, Some(self.expected.algorithm()));
+        while self.len <= self.expected_len
+            && let Some(bytes) = part.try_next().await?
+        {
+            self.len += bytes.len() as u64;
+            hasher.update(bytes).await;
+        }
+        self.parts.extend(hasher.finish().await.checksum);
+        Ok(())
+    }
+
+    /// The verdict after the last part.
+    pub fn verdict(self) -> CopyVerdict {
+        let algorithm = self.expected.algorithm();
+        let has_digest = composite(algorithm, &self.parts) == Some(self.expected);
+        verdict_of(self.len == self.expected_len && has_digest)
+    }
+}
+
+/// Reads `copy` and the `original` together, up to their first difference.
 ///
 /// # Errors
 /// That of either stream.
@@ -79,6 +117,20 @@ mod tests {
     use futures::{StreamExt as _, stream};
 
     use super::*;
+
+    #[tokio::test]
+    async fn the_digest_of_parts_covers_their_bytes_and_their_bounds() {
+        let md5 = |bytes: &[u8]| ChecksumValue::of(blobs::digest::ChecksumAlgorithm::Md5, bytes);
+        let etag = md5(&[md5(b"ab").as_bytes(), md5(b"c").as_bytes()].concat());
+        for (parts, is_same) in [(["ab", "c"], true), (["ab", "x"], false), (["a", "bc"], false)] {
+            let mut reading = PartsReading::new(3, etag.clone());
+            for part in parts {
+                let bytes = futures::stream::iter([Ok::<_, ()>(Bytes::from(part))]);
+                reading.read(Box::pin(bytes)).await.unwrap();
+            }
+            assert_eq!(reading.verdict().is_readable(), is_same, "{parts:?}");
+        }
+    }
 
     fn body(pieces: &'static [&'static str]) -> BoxStream<'static, Result<Bytes, ()>> {
         stream::iter(pieces).map(|piece| Ok(Bytes::from_static(piece.as_bytes()))).boxed()

@@ -135,7 +135,7 @@ impl CopyVerdict {
         match self.evidence {
             CopyEvidence::RecordOnly => "its record is all of it",
             CopyEvidence::ShardsPresent => "its drives have confirmed the shards",
-            CopyEvidence::Census => "a census has found the shards on sound drives",
+            CopyEvidence::Census => "their drives are sound, and no check has met a loss",
             CopyEvidence::RepairQueue => "release 0.4 has judged only its repair queue",
             CopyEvidence::Receipt => "the target has confirmed the digest of what it stored",
             CopyEvidence::Description => "the target describes it with the right digest",

@@ -78,9 +78,14 @@ impl Checker<'_> {
             let message = format!("Bucket {name} is an unfinished fork, and nothing fills it.");
             self.problem(ProblemKind::Setting, None, message);
         }
-        let has_rules = [BucketSetting::Notification, BucketSetting::Replication]
-            .iter()
-            .any(|it| flags.settings.contains(*it));
+        let mut has_rules = flags.settings.contains(BucketSetting::Notification);
+        if flags.settings.contains(BucketSetting::Replication) {
+            let key = setting::key(Home::of(id), BucketSetting::Replication);
+            let found = self.reader.get(&key).await?;
+            let rules = found.and_then(|it| ReplicationRules::decode(&it.value).ok());
+            // A feed ends with its last enabled rule.
+            has_rules |= rules.is_none_or(|it| it.rules.iter().any(|rule| rule.is_enabled));
+        }
         let lacks_feed =
             flags.has_feed && self.reader.get(&control::FEED.key(&[&id])?).await?.is_none();
         if lacks_feed || (has_rules && !flags.has_feed) {

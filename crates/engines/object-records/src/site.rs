@@ -108,6 +108,12 @@ impl SiteMark {
 }
 
 impl KeptBucket {
+    /// Whether it holds removals that are recovered and discarded together with their deleted bucket. Those that an
+    /// operator has recovered stand alone.
+    pub fn goes_with_its_source(&self) -> bool {
+        self.cause == KeepingCause::Removed && self.shown_as.is_none()
+    }
+
     /// The record's key.
     ///
     /// # Errors

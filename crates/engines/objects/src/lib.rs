@@ -35,11 +35,12 @@ pub use error::*;
 pub use expiry::PutLifecycleError;
 pub use lifecycle::ExpiryDate;
 pub use lost::{
-    ByteLoss, CensusSource, LostPage, LostVersion, RefillError, RefillOutcome, ReplicaReport,
-    SearchPosition, UnreadableCopy, UnreadablePage,
+    ByteLoss, LostPage, LostVersion, RefillError, RefillOutcome, ReplicaReport, SearchPosition,
+    UnreadableCopy, UnreadablePage,
 };
 pub use metadata::changes::{RequestOrigin, on_behalf_of};
 pub use metadata::counts::StoredAmount;
+pub use metadata::last_copies::{LastCopyNote, UnreadableRemovals};
 pub use metadata::lock::LockError;
 pub use metadata::proof::{ReadProof, VersionProof, WriteProof};
 pub use model::*;
@@ -82,6 +83,7 @@ pub use site::{
     SlotChange, SlotOutcome, Stage, StageName, VersionRow,
 };
 pub use snapshots::{BucketLineage, WorkStep};
+pub use upkeep::CensusSource;
 pub use upkeep::audit::{Audit, Strays, Tally};
 pub use upkeep::forecast::ClassForecast;
 pub use upkeep::recent::RecentShards;

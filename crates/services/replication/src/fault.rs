@@ -60,6 +60,15 @@ pub(crate) enum SendRefusal {
          s3:GetObjectRetention and s3:GetObjectLegalHold"
     )]
     WeakerLock,
+    #[error(
+        "the target has a COMPLIANCE retention that ends before this GOVERNANCE one. Extend it there, or run `undercroft \
+         replicate resync` once it has ended"
+    )]
+    StricterMode,
+    #[error(
+        "several versions at the target have its bytes, so its lock and its tags cannot be placed: set them there"
+    )]
+    AmbiguousCopy,
     #[error("the target has accepted its tags, but shows others")]
     OtherTags,
     #[error(

@@ -98,6 +98,8 @@ pub(crate) struct OpenSlot {
     pub(crate) latest: u64,
     /// Set if a comparison has opened it.
     pub(crate) is_compared: bool,
+    /// Set if entries have opened it, and each of them has stored a new object.
+    pub(crate) has_only_writes: bool,
     /// Set if the standby has lost the bytes of its version.
     pub(crate) is_reported_lost: bool,
     /// The time at which it was first found empty, on the monotonic clock.
@@ -165,6 +167,7 @@ impl OpenSlot {
             since: None,
             latest: 0,
             is_compared: false,
+            has_only_writes: false,
             is_reported_lost: false,
             empty_since: None,
             due_at: Duration::ZERO,
@@ -269,7 +272,8 @@ impl Backlog {
         let slot = self
             .open
             .entry(SlotId::new(key, name))
-            .or_insert_with(|| OpenSlot::new(name, evidence));
+            .or_insert_with(|| OpenSlot { has_only_writes: true, ..OpenSlot::new(name, evidence) });
+        slot.has_only_writes &= is_new;
         if slot.evidence == Evidence::Unexplained {
             slot.evidence = evidence;
         }

@@ -40,8 +40,9 @@ pub(crate) async fn compare_page(
             continue;
         }
         let other = theirs.remove(&row.position);
-        let is_equal =
-            row.digest.is_some() && other.as_ref().is_some_and(|it| it.digest == row.digest);
+        let fits =
+            |copy: &VersionRow| copy.digest == row.digest && (row.is_plain || !copy.is_plain);
+        let is_equal = row.digest.is_some() && other.as_ref().is_some_and(fits);
         if !is_equal {
             backlog.take_difference(row.position.key, row.name, other.is_none(), head);
             if let Some(other) = other {

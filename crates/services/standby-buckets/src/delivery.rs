@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures::{StreamExt as _, stream};
 use object_records::object::Body;
 use object_records::version::Version;
-use objects::{BodySource, Evidence, ExportedSlot, SiteBucket, SlotChange};
+use objects::{BodySource, ExportedSlot, SiteBucket, SlotChange, VersionName};
 use types::Revision;
 
 use crate::backlog::{Backlog, Carriage, OpenSlot, SlotId};
@@ -40,7 +40,8 @@ pub(crate) struct Delivery<'a> {
 /// A slot with its state.
 struct Parcel {
     id: SlotId,
-    change: SlotChange,
+    /// Boxed, because a round moves each parcel many times.
+    change: Box<SlotChange>,
     /// The length of the body that the call must read and carry.
     carries: Option<u64>,
     is_withheld: bool,
@@ -125,32 +126,35 @@ impl Delivery<'_> {
                 self.line.handles.engine.export_slot(self.bucket.id, &id.key, slot.name).await?;
             let is_withheld = matches!(found, ExportedSlot::Withheld);
             let version = match found {
-                ExportedSlot::Version(version) => Some(*version),
+                ExportedSlot::Version(version) => Some(version),
                 ExportedSlot::Empty | ExportedSlot::Withheld => None,
             };
             let carries =
-                self.len_in_call(version.as_ref()).filter(|_| slot.carriage == Carriage::InCall);
+                self.len_in_call(version.as_deref()).filter(|_| slot.carriage == Carriage::InCall);
             let source = match slot.carriage {
                 Carriage::Staged(stage) => Some(BodySource::Stage(stage)),
                 _ => None,
             };
-            let is_deleted = version.as_ref().is_none_or(|it| it.object().is_none());
-            let may_be_last_copy = is_deleted && self.was_unreadable(&id, &slot).await?;
-            let change = SlotChange {
+            // A new null version may have followed the deletion.
+            let has_deletion = version.as_ref().is_none_or(|it| it.object().is_none())
+                || (slot.name == VersionName::Null && !slot.has_only_writes);
+            let mut change = Box::new(SlotChange {
                 key,
                 name: slot.name,
-                version,
+                version: version.map(|version| *version),
                 source,
-                evidence: if may_be_last_copy { Evidence::Unexplained } else { slot.evidence },
+                evidence: slot.evidence,
                 is_reported_lost: slot.is_reported_lost,
-            };
+                is_last_copy: false,
+            });
+            change.is_last_copy = has_deletion && self.was_unreadable(&id, &slot).await?;
             Ok(Parcel { id: id.clone(), change, carries, is_withheld })
         };
         let parcel = parcel.await;
         (id, parcel)
     }
 
-    /// Whether a client has deleted the slot's version while its bytes could not be read here. A record from before the
+    /// Whether the slot's version was deleted while its bytes could not be read here. A record from before the
     /// slot's first entry is that of an earlier null version.
     async fn was_unreadable(&self, id: &SlotId, slot: &OpenSlot) -> Result<bool, Fault> {
         let engine = &self.line.handles.engine;

@@ -23,7 +23,7 @@ use crate::{losses, wire};
 
 const REFILLS_AT_ONCE: usize = 8;
 const OLD_STANDBY: &str = "the standby has them, but its release cannot send them back: upgrade it, or run `undercroft site switchover`";
-const NOT_THERE: &str = "the standby lacks them too";
+const NOT_THERE: &str = "the standby lacks these versions too. If they are copies, `undercroft site kept` there may list their deleted originals";
 
 /// The versions that stay lost, with one example for each name of a bucket.
 type Unhealed = BTreeMap<String, UnhealedBucket>;

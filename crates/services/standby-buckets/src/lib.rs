@@ -23,6 +23,7 @@
 //! | `comparison`, `delivery`, `transfer` | open slots; send them; send the bytes of large versions |
 //! | `search` | examines a site's bytes, and sums up the pages of that |
 //! | `losses`, `healing` | send again what the standby has lost; fetch what the primary has lost |
+//! | `last_copies` | has the standby keep the unreadable versions of a deleted bucket |
 //! | `restrictions` | keeps a call from overtaking its tenant's public access block |
 //! | `line`, `wire`, `receiver` | make the calls; their messages; answer them |
 //!
@@ -33,6 +34,7 @@ mod comparison;
 mod delivery;
 mod fault;
 mod healing;
+mod last_copies;
 mod left_behind;
 mod line;
 mod losses;

@@ -65,6 +65,8 @@ struct Search {
     from: Option<Vec<u8>>,
     /// Set once the standby has had to ask its drives about every version.
     is_thorough: bool,
+    /// Set once a call has failed. Its duration then says nothing about its cost.
+    was_interrupted: bool,
     findings: SearchFindings,
 }
 
@@ -84,6 +86,7 @@ impl Losses {
             let reply = joined.unwrap_or_else(|panic| Err(Fault::new(&panic, false)));
             self.fault = reply.and_then(|reply| self.take_reply(reply, handles)).err();
             if self.fault.is_some() {
+                self.search.iter_mut().for_each(|search| search.was_interrupted = true);
                 self.due_at = now + handles.tuning.pause_after(FAILURES_OF_PAUSE, false);
             }
         }
@@ -94,7 +97,9 @@ impl Losses {
         }
         if self.call.is_empty() && self.unsent.is_empty() && now >= self.due_at {
             let new = || Search { began_at: now, ..Search::default() };
-            let call = wire::LossesCall { from: self.search.get_or_insert_with(new).from.clone() };
+            let from = self.search.get_or_insert_with(new).from.clone();
+            let wants_spot_check = is_handing_over && from.is_none();
+            let call = wire::LossesCall { from, wants_spot_check };
             let line = line.clone();
             self.call.spawn(async move { Ok(line.call(wire::LOSSES, call).await?) });
         }
@@ -120,7 +125,9 @@ impl Losses {
         let mut pause = PAUSE;
         if self.last.findings.is_readable() {
             self.troubled_searches = 0;
-            pause = pause.max(handles.now().saturating_sub(self.last.began_at) * REST_FACTOR);
+            if !self.last.was_interrupted {
+                pause = pause.max(handles.now().saturating_sub(self.last.began_at) * REST_FACTOR);
+            }
         } else {
             // Only another search can show that the bytes are back.
             self.troubled_searches = self.troubled_searches.saturating_add(1);

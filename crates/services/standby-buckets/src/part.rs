@@ -90,7 +90,7 @@ fn id_of(kept: &KeptBucket) -> String {
 
 fn shown(kept: &KeptBucket, size_bytes: u64) -> Kept {
     let cause = match kept.cause {
-        KeepingCause::Removed if kept.shown_as.is_none() => KeptCause::Removed,
+        _ if kept.goes_with_its_source() => KeptCause::Removed,
         KeepingCause::Deleted | KeepingCause::Removed => KeptCause::Deleted,
         KeepingCause::Unsent => KeptCause::Unsent,
     };
@@ -159,6 +159,10 @@ impl SitePart for BucketsPart {
         body: Bytes,
     ) -> Result<Bytes, PartError> {
         self.receiver.receive(site, call, body).await
+    }
+
+    async fn spot_check(&self, time: Duration) -> Result<(), PartError> {
+        self.handles.engine.spot_check(time).await.map_err(part_error)
     }
 
     async fn examine(&self) -> Result<Option<CopyExamination>, PartError> {

@@ -70,12 +70,8 @@ impl Receiver {
         site: &SiteRecord,
         address: wire::Address,
     ) -> Result<(), PartError> {
-        let address = address.read()?;
-        self.handles
-            .engine
-            .drop_followed(site, &address.name, address.identity)
-            .await
-            .map_err(part_error)
+        let CopyAddress { name, identity, .. } = address.read()?;
+        self.handles.engine.drop_followed(site, &name, identity).await.map_err(part_error)
     }
 
     async fn describe(

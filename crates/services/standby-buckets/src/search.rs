@@ -136,6 +136,9 @@ pub(crate) async fn answer(
     handles: &Handles,
     call: wire::LossesCall,
 ) -> Result<wire::LossesReply, PartError> {
+    if call.wants_spot_check {
+        handles.engine.spot_check(CALL_TIME).await.map_err(part_error)?;
+    }
     let ends_at = handles.now() + CALL_TIME;
     let mut next = Some(read_position(call.from)?);
     let mut reply = wire::LossesReply::default();
@@ -164,7 +167,7 @@ pub(crate) async fn examine(handles: &Handles) -> Result<CopyExamination, PartEr
     let mut findings = SearchFindings::default();
     let mut from = None;
     loop {
-        let reply = answer(handles, wire::LossesCall { from }).await?;
+        let reply = answer(handles, wire::LossesCall { from, wants_spot_check: false }).await?;
         findings.take(&reply)?;
         from = reply.next;
         if from.is_none() {

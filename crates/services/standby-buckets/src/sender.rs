@@ -18,7 +18,7 @@ use crate::healing::Healing;
 use crate::line::Line;
 use crate::losses::Losses;
 use crate::round::{BucketReport, BucketSender, RoundOrder};
-use crate::wire;
+use crate::{last_copies, wire};
 
 const ROUNDS_AT_ONCE: usize = 64;
 const DROPS_PER_STEP: usize = 64;
@@ -111,6 +111,7 @@ impl Sender {
             // Only what is read after the listing may be described under its ticket, or be taken for deleted.
             at = line.handles.now();
             survey = self.survey(line).await?;
+            last_copies::save(line, &reply, &survey).await?;
             self.take_listing(reply, &survey, at);
         }
         self.losses.advance(line, &survey);

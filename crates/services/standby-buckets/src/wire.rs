@@ -120,6 +120,8 @@ struct Row {
     /// Empty for a damaged record.
     #[prost(bytes = "vec", tag = "3")]
     digest: Vec<u8>,
+    #[prost(bool, tag = "4")]
+    is_plain: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -146,6 +148,8 @@ pub(crate) struct Slot {
     evidence: u32,
     #[prost(bool, tag = "7")]
     is_reported_lost: bool,
+    #[prost(bool, tag = "8")]
+    is_last_copy: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -226,6 +230,9 @@ pub(crate) struct LossesCall {
     /// The `next` of the last reply; `None` at the start of a search.
     #[prost(bytes = "vec", optional, tag = "1")]
     pub(crate) from: Option<Vec<u8>>,
+    /// Set if the standby is to look at its drives first. Release 0.4 does not.
+    #[prost(bool, tag = "2")]
+    pub(crate) wants_spot_check: bool,
 }
 
 /// A version whose bytes the standby cannot read.
@@ -386,6 +393,7 @@ impl RowsReply {
             position: Position::new(row.position),
             name: row.name.to_string(),
             digest: row.digest.map(|digest| digest.to_be_bytes().into()).unwrap_or_default(),
+            is_plain: row.is_plain,
         };
         let rows = page.rows.into_iter().filter(|row| !row.is_withheld).map(row).collect();
         Self { rows, next: page.next.map(Position::new) }
@@ -400,6 +408,7 @@ impl RowsReply {
                 name: version_name(&row.name)?,
                 digest: row.digest.try_into().ok().map(u128::from_be_bytes),
                 is_withheld: false,
+                is_plain: row.is_plain,
             });
         }
         Ok(page)
@@ -408,13 +417,16 @@ impl RowsReply {
 
 impl Slot {
     pub(crate) fn new(change: &SlotChange) -> Self {
-        let evidence = EVIDENCES.iter().position(|it| *it == change.evidence).unwrap_or(0);
+        // Release 0.4 keeps a last copy only for this evidence.
+        let evidence = if change.is_last_copy { Evidence::Unexplained } else { change.evidence };
+        let evidence = EVIDENCES.iter().position(|it| *it == evidence).unwrap_or(0);
         let mut slot = Self {
             key: change.key.as_str().to_owned(),
             name: change.name.to_string(),
             version: change.version.as_ref().map(Record::encode),
             evidence: evidence as u32,
             is_reported_lost: change.is_reported_lost,
+            is_last_copy: change.is_last_copy,
             ..Self::default()
         };
         match &change.source {
@@ -434,6 +446,7 @@ impl Slot {
             source: stage.map(BodySource::Stage).or(self.bytes.clone().map(BodySource::Bytes)),
             evidence: *EVIDENCES.get(self.evidence as usize).unwrap_or(&Evidence::Unexplained),
             is_reported_lost: self.is_reported_lost,
+            is_last_copy: self.is_last_copy,
         })
     }
 }

@@ -99,7 +99,7 @@ fn shown_positions(lost: LostPositions) -> Vec<Shortfall> {
         what: "older stream records".to_owned(),
         place: format!("table {} of account {}", table.name, table.owner),
         count: None,
-        cause: "the standby's stream begins with its last full copy of the tables, so consumers must read them here"
+        cause: "the other site's stream begins with its last full copy of the tables, so consumers must read them first"
             .to_owned(),
     });
     scans.into_iter().chain(streams).collect()
@@ -215,6 +215,12 @@ impl SitePart for TablesPart {
             left.extend(shown_positions(tables.lost_positions().await.map_err(part_error)?));
         }
         Ok(left)
+    }
+
+    /// A fresh copy may have begun after the operator has read the list of a switchover, so its outcome names them again.
+    async fn waiting_at_standby(&self) -> Result<Vec<Shortfall>, PartError> {
+        let Some(tables) = &self.tables else { return Ok(Vec::new()) };
+        Ok(shown_positions(tables.lost_positions().await.map_err(part_error)?))
     }
 
     async fn contents(&self) -> Result<Vec<String>, PartError> {

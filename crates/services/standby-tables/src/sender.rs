@@ -25,6 +25,8 @@ const _: () =
 const RELEASE_INTERVAL: Duration = Duration::from_secs(1);
 /// The sender asks a standby without tables again this often, since each call costs commits.
 const NO_TABLES_INTERVAL: Duration = Duration::from_secs(30);
+/// It asks a standby of format 4 again this often.
+const FORMAT_INTERVAL: Duration = Duration::from_secs(10);
 const TABLES_COUNTED_MAX: usize = 100;
 
 /// What one step leaves for the next. Losing it costs a call, and a scan of the tables' records.
@@ -98,6 +100,9 @@ pub(crate) struct Sender<'a> {
 
 impl Sender<'_> {
     pub(crate) async fn step(&self, memory: &mut SenderMemory) -> Result<SendProgress, PartError> {
+        if self.may_have_finalized(memory).await? {
+            memory.standby = Standby::Unknown;
+        }
         if matches!(memory.standby, Standby::Unknown) {
             memory.standby = standby_of(self.call(wire::STATUS, Bytes::new()).await?);
             memory.asked_at = self.began_at;
@@ -113,24 +118,8 @@ impl Sender<'_> {
         let Some(position) = self.position(&status.replica) else {
             return self.begin(memory, &status).await;
         };
-        // A release would put the log's floor into the future, and vouch for changes that only the standby has.
-        if position.through > now.revision {
-            tracing::warn!(
-                "the standby's tables are ahead of this site, so it sets them aside and gets a fresh copy"
-            );
-            return self.begin_at(now.revision, memory, &status).await;
-        }
-        if self.should_share_order(&status).await? {
-            tracing::info!(
-                "both sites use format 5, so the standby gets a fresh copy of the tables in this site's order"
-            );
-            return self.begin(memory, &status).await;
-        }
-        // Before a delivery, which may complete a copy, and before any step reports the standby as current.
-        let standby = self.log.standby.after(&status.replica);
-        if standby != self.log.standby {
-            self.tables.note_standby(&self.log, standby).await.map_err(part_error)?;
-            return Ok(SendProgress { copying: copying(&status.replica), ..go_on() });
+        if let Some(progress) = self.prepare(memory, &status, position, now.revision).await? {
+            return Ok(progress);
         }
         self.release(memory, position).await?;
         let is_idle = memory.empty.start == position.through;
@@ -177,7 +166,7 @@ impl Sender<'_> {
         if status.replica.copy.is_some() {
             return Ok(SendProgress { copying: copying(&status.replica), missing, ..go_on() });
         }
-        if self.log.standby.after(&status.replica) != standby {
+        if self.log.standby.after(&status.replica) != self.log.standby {
             // The copy has just ended. The next step notes that.
             return Ok(SendProgress { missing, ..go_on() });
         }
@@ -204,9 +193,50 @@ impl Sender<'_> {
         })
     }
 
+    /// Does what must precede a delivery to a standby at `position`. Gives the progress if that has taken this step.
+    async fn prepare(
+        &self,
+        memory: &mut SenderMemory,
+        status: &ReplicaStatus,
+        position: LogPosition,
+        newest: Revision,
+    ) -> Result<Option<SendProgress>, PartError> {
+        // A release would put the log's floor into the future, and vouch for changes that only the standby has.
+        if position.through > newest {
+            tracing::warn!(
+                "the standby's tables are ahead of this site, so it sets them aside and gets a fresh copy"
+            );
+            return self.begin_at(newest, memory, status).await.map(Some);
+        }
+        if self.should_share_order(status).await? {
+            tracing::info!(
+                "both sites use format 5, so the standby gets a fresh copy of the tables in this site's order"
+            );
+            return self.begin(memory, status).await.map(Some);
+        }
+        // A delivery may complete a copy, and no step may report the standby as current before this is noted.
+        let standby = self.log.standby.after(&status.replica);
+        if standby == self.log.standby {
+            return Ok(None);
+        }
+        self.tables.note_standby(&self.log, standby).await.map_err(part_error)?;
+        Ok(Some(SendProgress { copying: copying(&status.replica), ..go_on() }))
+    }
+
     /// Where the standby goes on in this log, if it does.
     fn position(&self, replica: &Replica) -> Option<LogPosition> {
         replica.receiving().filter(|it| it.log == self.log.id && it.copy == self.copy)
+    }
+
+    /// Whether it is time to ask if the standby's format permits a shared order by now. Idle tables cause no other call.
+    async fn may_have_finalized(&self, memory: &mut SenderMemory) -> Result<bool, PartError> {
+        let is_behind =
+            matches!(&memory.standby, Standby::At(it) if it.possible_order.is_separate());
+        if !is_behind || self.began_at < memory.asked_at + FORMAT_INTERVAL {
+            return Ok(false);
+        }
+        memory.asked_at = self.began_at;
+        Ok(!self.tables.possible_order().await.map_err(part_error)?.is_separate())
     }
 
     async fn should_share_order(&self, status: &ReplicaStatus) -> Result<bool, PartError> {

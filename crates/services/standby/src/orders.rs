@@ -18,6 +18,8 @@ use crate::site::LocalSite;
 const HANDOVER_LIMIT_DEFAULT: Duration = Duration::from_secs(30);
 /// An order waits this long for each of its steps. A new leader takes over in less.
 const STEP_WAIT: Duration = Duration::from_secs(30);
+/// A promotion looks at the drives for this long.
+const SPOT_CHECK_TIME: Duration = Duration::from_secs(5);
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
 impl LocalSite {
@@ -96,6 +98,10 @@ impl LocalSite {
         let unfinished = Vec::from_iter(unfinished).join(", ");
         if !unfinished.is_empty() {
             return Err(SiteError::Incomplete(unfinished));
+        }
+        for part in &self.config.parts {
+            // The examination names a store that fails.
+            let _ = part.spot_check(SPOT_CHECK_TIME).await;
         }
         let examination = self.examine_copy(STEP_WAIT).await;
         let mut report = self.report(pair).await?;

@@ -55,6 +55,11 @@ pub trait SitePart: Send + Sync + 'static {
     async fn receive(&self, site: &SiteRecord, call: &str, body: Bytes)
     -> Result<Bytes, PartError>;
 
+    /// Looks at the drives themselves for at most `time`, so that the next examination knows of recent damage.
+    async fn spot_check(&self, _time: Duration) -> Result<(), PartError> {
+        Ok(())
+    }
+
     /// Examines what this standby has of the part beyond its records. `None` if the records are all: the metadata store
     /// cannot lose one of them unnoticed.
     async fn examine(&self) -> Result<Option<CopyExamination>, PartError> {

@@ -176,7 +176,11 @@ impl LossReport {
         if is_newer || part.loss_ms.is_none() || part.missing.is_empty() {
             part.missing = news.missing;
         }
-        part.verdict = CopyVerdict::newer(news.verdict, part.verdict);
+        // A search's verdict is as old as its start, so it is older than the doubt about its end, which it must replace.
+        part.verdict = match news.verdict {
+            Some(verdict) if is_newer => Some(verdict),
+            verdict => CopyVerdict::newer(verdict, part.verdict),
+        };
         part.lost_at_primary = news.lost_at_primary;
         part.copying = news.copying;
         part.error = news.error;
@@ -201,6 +205,15 @@ impl LossReport {
         self.is_known_to_standby = !own.leads() || is_known_there;
         if own.leads() && is_followed {
             self.waiting_at_standby = theirs.waiting_at_standby;
+            // The standby may meet a loss before this site's next search does.
+            let loss = theirs.own_copy.map(|own| own.verdict).filter(CopyVerdict::is_lost);
+            for part in self.parts.iter_mut().filter(|part| part.verdict.is_some()) {
+                part.verdict = CopyVerdict::newer(part.verdict, loss);
+            }
+        }
+        if own.is_handed_role_by(other) {
+            // The primary has handed over only when this site lacked nothing. The list would now blame that site.
+            self.parts.iter_mut().for_each(|part| part.missing.clear());
         }
         let is_source = other.leads() && own.follows(other.terms()) && self.went_back.is_none();
         if own.role == SiteRole::Standby && is_source && theirs.copy == self.copy {
@@ -278,6 +291,20 @@ mod tests {
         assert_eq!(report.loss_ms(), None);
         report.absorb(news("b", Some(70), 0));
         assert_eq!(report.aged(Duration::from_micros(1001)).loss_ms(), Some(72));
+    }
+
+    #[test]
+    fn the_result_of_a_slow_search_replaces_the_doubt_about_it() {
+        let judged =
+            |loss_ms, verdict| PartReport { verdict: Some(verdict), ..news("a", Some(loss_ms), 0) };
+        let doubt = CopyVerdict::unknown(copy_verdict::CopyDoubt::NotExamined);
+        let result = CopyVerdict::of_blobs([]).aged(Duration::from_secs(70));
+        let mut report = LossReport::blank("p", 1, ["a"].into_iter());
+        report.absorb(judged(5, doubt));
+        report.absorb(judged(9, result));
+        assert_eq!(report.verdict(), Some(doubt), "older news");
+        report.absorb(judged(4, result));
+        assert_eq!(report.verdict(), Some(result));
     }
 
     #[test]

@@ -56,7 +56,7 @@ impl TableBackups {
             new = old.clone();
             match error.permanent() {
                 Some((code, cause)) => new.fail(code, &cause, at_ms),
-                // A closed table serves nobody, holds its room, and holds up a switchover.
+                // A closed table serves no client, holds its room, and holds up a switchover.
                 None if old.is_last_backup() && error.is_full() && old.failure.is_some() => {
                     new.fail(INTERNAL_ERROR, NO_ROOM_FOR_LAST_BACKUP, at_ms);
                 }

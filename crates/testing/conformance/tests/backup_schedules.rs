@@ -21,3 +21,9 @@ fn a_backup_goes_to_minio_and_comes_back() {
     soak::needs!(Python, Program("minio"));
     pass(SCRIPT, &["Buckets.test_minio_in_another_region"]);
 }
+
+#[test]
+fn a_backup_takes_its_key_from_a_web_identity_and_outlasts_a_refusal_and_a_lost_reply() {
+    soak::needs!(Python, Program("minio"));
+    pass(SCRIPT, &["Buckets.test_a_web_identity_and_an_unsteady_minio"]);
+}

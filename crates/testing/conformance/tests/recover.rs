@@ -25,6 +25,18 @@ fn a_target_that_the_backup_lacks_is_added_again() {
 }
 
 #[test]
+fn a_drill_finds_shards_that_have_moved_since_the_backup() {
+    soak::needs!(Python);
+    play("moved_shards");
+}
+
+#[test]
+fn a_drill_reads_the_bytes_of_a_target() {
+    soak::needs!(Python);
+    play("damaged_target");
+}
+
+#[test]
 fn a_backup_of_replicas_is_recovered_into_a_database() {
     soak::needs!(Python, Postgres);
     let postgres = servers::Postgres::start();

@@ -1,7 +1,9 @@
-//! Starts of a cluster's machine whose drives are not those of its command line: late, added or old.
+//! Starts of a cluster's machine whose peers stall, or whose drives are not those of its command line.
 #![allow(clippy::disallowed_methods)] // A test has a clock, threads and files of its own.
 
 use std::process::Command;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use conformance::{Launch, Machine, Place, Scratch, Server, back_off, undercroft};
@@ -33,6 +35,42 @@ fn a_start_that_waits_for_the_metadata_finds_a_disk_that_is_mounted_late() {
         let server = launch.start().expect("it starts");
         await_health(&server, |health| health["status"] == "healthy");
     });
+}
+
+#[test]
+fn a_start_that_loses_its_quorum_begins_again_and_waits() {
+    let mut fleet = impatient_fleet();
+    fleet.servers.pop().expect("a third server").stop();
+    // The others must stall between two steps of the start, and a quick start is over before that.
+    for attempt in 0..30 {
+        let log = fleet.machines[2].home.path().join(format!("log-{attempt}"));
+        let launch = fleet.machines[2].launch.clone().arg(format!("--log-to={}", log.display()));
+        let since_opening = || {
+            let logged = std::fs::read_to_string(&log).unwrap_or_default();
+            logged.split_once("cluster open").map(|(_, rest)| rest.to_owned())
+        };
+        let waits = || since_opening().is_some_and(|it| it.contains("does not answer yet"));
+        let has_ended = AtomicBool::new(false);
+        let started = std::thread::scope(|scope| {
+            scope.spawn(|| {
+                while since_opening().is_none() && !has_ended.load(Relaxed) {
+                    std::thread::yield_now();
+                }
+                fleet.servers.iter().for_each(Server::freeze);
+                await_condition("the start waits or ends", || waits() || has_ended.load(Relaxed));
+                fleet.servers.iter().for_each(Server::wake);
+            });
+            let started = launch.start();
+            has_ended.store(true, Relaxed);
+            started
+        });
+        let server = started.expect("it outlasts the stall");
+        if waits() {
+            return;
+        }
+        server.stop();
+    }
+    panic!("no stall has come in time");
 }
 
 #[test]

@@ -53,10 +53,10 @@ pub struct RecoverArgs {
     /// Read only the headers and the last bytes of the objects at replication targets.
     ///
     /// Without it the drill downloads and verifies all that a recovery would.
-    #[arg(long, requires = "drill")]
+    #[arg(long, requires = "drill", hide_short_help = true)]
     sample: bool,
     /// Do without the versions that only a target has, and that this site may have deleted.
-    #[arg(long, conflicts_with = "no_fetch")]
+    #[arg(long, conflicts_with = "no_fetch", hide_short_help = true)]
     skip_doubtful: bool,
     /// Do not fetch the versions from after the backup.
     ///

@@ -15,7 +15,7 @@ pub(super) struct QuorumLost;
 
 /// Adds [`QuorumLost`] to the error that has ended a server, if that is its cause.
 pub(super) async fn name_lost_quorum(error: anyhow::Error, start: &Start<'_>) -> anyhow::Error {
-    // A machine without peers has nobody to wait for.
+    // A machine without peers has no quorum to wait for.
     if start.has_served.load(Ordering::Relaxed) || !start.cluster.has_others() {
         return error;
     }

@@ -99,6 +99,11 @@ impl StoreKind {
         matches!(self, Self::Undercroft | Self::Minio)
     }
 
+    /// Whether the server may be a MinIO, which a proxy can disguise.
+    pub(crate) fn may_be_minio(self) -> bool {
+        matches!(self, Self::Minio | Self::S3)
+    }
+
     pub(crate) fn is_minios(self) -> bool {
         matches!(self, Self::Minio | Self::Drives)
     }

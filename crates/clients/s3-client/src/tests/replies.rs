@@ -45,7 +45,7 @@ async fn a_redirect_that_cannot_be_followed_names_the_region() {
 #[tokio::test]
 async fn only_a_unicode_space_earns_a_refused_signature_another_attempt() {
     let server = StubServer::start(|_| Some(refusal(403, "SignatureDoesNotMatch"))).await;
-    for (value, requests) in [("a b", 1), ("a\u{202f}b", 3)] {
+    for (value, requests) in [("a b", 1), ("a\u{202f}b", 4)] {
         assert_eq!(server.client.route().folding, SpaceFolding::Unicode);
         let request = server.client.object(Method::PUT, "k").header("x-amz-meta-a", value);
         assert_eq!(request.send().await.unwrap_err().status(), Some(403));

@@ -178,7 +178,8 @@ impl BackupBucket {
                 Err(error) => error,
             };
             failures += 1;
-            let is_throttled = error.code() == "SlowDown" || error.status() == Some(429);
+            // MinIO has SlowDownRead and SlowDownWrite.
+            let is_throttled = error.code().starts_with("SlowDown") || error.status() == Some(429);
             let is_patient = is_throttled || self.has_worked.load(Ordering::Relaxed);
             let has_time = is_patient && self.clock.monotonic() < ends_at;
             if !error.is_passing() || (failures >= ATTEMPTS && !has_time) {

@@ -33,7 +33,10 @@ pub struct LinkRefill {
     pub offline: u64,
     /// Those that the target could not supply.
     pub unavailable: u64,
-    /// The first ten causes of that, each with a count and an example.
+    /// Those of them that it may have all the same, because the attempt has failed.
+    #[serde(default)]
+    pub undecided: u64,
+    /// The first ten causes of all, each with a count and an example.
     pub reasons: Vec<String>,
     /// The reason why it makes no progress now.
     pub error: Option<String>,
@@ -89,6 +92,7 @@ impl LinkRefill {
             remaining: pass.remaining,
             offline: pass.offline,
             unavailable: pass.unavailable,
+            undecided: pass.undecided,
             reasons: pass.reasons.lines(),
             error: pass.error.clone(),
         }

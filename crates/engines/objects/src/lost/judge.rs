@@ -130,10 +130,10 @@ impl Engine {
             let may_return = is_awaited(drive);
             for (position, (at, shard)) in shards.into_iter().enumerate() {
                 let count = &mut counts[at];
+                let is_suspect = is_filed_as_corrupt(&tasks[at], shard)
+                    || self.inner.damage.has_met_corrupt(shard);
                 let indexes = match presences.get(position) {
-                    Some(Presence::Whole) if !is_filed_as_corrupt(&tasks[at], shard) => {
-                        &mut count.whole
-                    }
+                    Some(Presence::Whole) if !is_suspect => &mut count.whole,
                     Some(Presence::Whole | Presence::Damaged) => &mut count.damaged,
                     None if may_return => &mut count.awaited,
                     Some(Presence::Absent) | None => continue,

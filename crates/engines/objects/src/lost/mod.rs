@@ -31,7 +31,7 @@ use crate::metadata::versions::StoredVersion;
 
 pub use listing::{LostPage, LostVersion};
 pub use refill::{RefillError, RefillOutcome};
-pub use search::{CensusSource, SearchPosition, UnreadableCopy, UnreadablePage};
+pub use search::{SearchPosition, UnreadableCopy, UnreadablePage};
 
 /// Blobs that are judged together.
 const BLOBS_AT_ONCE: usize = 256;

@@ -6,8 +6,9 @@
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::Weak;
+use std::time::Duration;
 
-use copy_verdict::{CensusFacts, CopyDoubt, CopyVerdict, SearchScope};
+use copy_verdict::{CopyDoubt, CopyVerdict, SearchScope};
 use kv::Key;
 use object_records::bucket::{self, Bucket};
 use object_records::object::Object;
@@ -19,13 +20,7 @@ use types::{BucketId, BucketName};
 
 use crate::engine::Engine;
 use crate::error::Failure;
-
-/// The census of shards that health keeps in this process.
-#[async_trait::async_trait]
-pub trait CensusSource: Send + Sync {
-    /// Holds the census against the drives as they are now.
-    async fn census_facts(&self) -> CensusFacts;
-}
+use crate::upkeep::CensusSource;
 
 /// The start of a page.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -122,6 +117,33 @@ impl Engine {
             SearchPosition::Tasks(from) => self.search_tasks(from.as_ref()).await,
             SearchPosition::Versions(from) => self.search_versions(from.as_deref()).await,
         }
+    }
+
+    /// Asks the drives about as many versions as `time` permits, and files repair tasks for the lost ones. The next search
+    /// then names those, although neither a read nor a sweep has met them.
+    ///
+    /// # Errors
+    /// Those of the metadata store.
+    #[runtime::boxed]
+    pub async fn spot_check(&self, time: Duration) -> Result<(), Failure> {
+        let check = async {
+            let mut from = None;
+            loop {
+                let page = self.lost_versions(None, from.as_deref()).await?;
+                for lost in &page.versions {
+                    let pieces = self.pieces_of(&lost.object, 0..lost.len).await?;
+                    for piece in pieces.into_iter().filter(|it| lost.loss.lost.contains(&it.range))
+                    {
+                        self.recheck_copies(piece.home, piece.blob).await;
+                    }
+                }
+                from = page.next;
+                if from.is_none() {
+                    return Ok(());
+                }
+            }
+        };
+        runtime::timeout(&*self.inner.runtime.clock, time, check).await.unwrap_or(Ok(()))
     }
 
     async fn search_scope(&self) -> SearchScope {

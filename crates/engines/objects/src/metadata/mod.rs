@@ -5,6 +5,7 @@ pub(crate) mod changes;
 pub(crate) mod commit;
 pub(crate) mod counts;
 pub(crate) mod formats;
+pub(crate) mod last_copies;
 pub(crate) mod layout_guard;
 pub(crate) mod ledger;
 pub(crate) mod lock;

@@ -19,6 +19,7 @@ use crate::engine::Engine;
 use crate::error::Failure;
 use crate::metadata::bucket_settings::BucketState;
 use crate::metadata::commit::Committer;
+use crate::metadata::last_copies::note_last_copy_of_bucket;
 use crate::metadata::ledger::Ledger;
 use crate::metadata::lock::LockWaiver;
 use crate::metadata::proof::{self, VersionProof};
@@ -248,10 +249,11 @@ impl Engine {
                 }
             }
             let planned = match found {
-                _ if adds_marker => Box::pin(self.plan_clients_marker(place, key)).await?,
+                _ if adds_marker => {
+                    Box::pin(self.plan_marker(place, key, ChangeCause::Client)).await?
+                }
                 Some(found) => {
-                    let mut ledger = Ledger::new(self.now());
-                    ledger.was_unreadable = self.may_leave_last_copy(&key.bucket, &found).await?;
+                    let ledger = Ledger::new(self.now());
                     let bypasses = order.bypasses_governance;
                     Some(self.plan_removal(place, &key.bucket, &found, bypasses, ledger).await?)
                 }
@@ -264,35 +266,20 @@ impl Engine {
         .await
     }
 
-    /// Whether the only readable copy of `version` may be at another site. The sender of its removal must know that, and
-    /// cannot find out once the version is gone.
-    async fn may_leave_last_copy(
+    /// Notes in `ledger` if the only readable copy of `version` may be at another site. The sender of its removal must know
+    /// that, and cannot find out once the version is gone.
+    async fn note_last_copy(
         &self,
         bucket: &BucketState,
         version: &StoredVersion,
-    ) -> Result<bool, Failure> {
-        Ok(bucket.has_second_copy() && !self.loss_of(version).await?.verdict.is_readable())
-    }
-
-    /// While versioning is suspended, the marker takes the place of the null version, and so deletes it.
-    async fn plan_clients_marker(
-        &self,
-        place: Place<'_>,
-        key: KeyState,
-    ) -> Result<Option<(Ledger, DeleteOutcome)>, Failure> {
-        let bucket = key.bucket;
-        let mut planned = self.plan_marker(place, key, ChangeCause::Client).await?;
-        if let Some((ledger, _)) = &mut planned
-            && bucket.flags.versioning == Versioning::Suspended
-            && bucket.has_second_copy()
-            && let (_, Some(null)) = self.find_version(place, Some(VersionName::Null)).await?
-            && self.may_leave_last_copy(&bucket, &null).await?
-        {
-            ledger.was_unreadable = true;
-            let stamp = VersionStamp::of(&null.version);
-            ledger.bury(place, VersionName::Null, Some(null.version.ordered_id()), Some(stamp));
+        ledger: &mut Ledger,
+    ) -> Result<(), Failure> {
+        ledger.was_unreadable =
+            bucket.has_second_copy() && !self.loss_of(version).await?.verdict.is_readable();
+        if ledger.was_unreadable {
+            note_last_copy_of_bucket(bucket, ledger)?;
         }
-        Ok(planned)
+        Ok(())
     }
 
     /// Whether a delete with the version `null` and one without a version would remove the same object.
@@ -316,6 +303,7 @@ impl Engine {
         key: KeyState,
         cause: ChangeCause,
     ) -> Result<Option<(Ledger, DeleteOutcome)>, Failure> {
+        let bucket = key.bucket;
         let Some(displaced) = self.read_displaced(place, key).await? else { return Ok(None) };
         let (version, last_modified) = (self.new_version(), self.now());
         let marker = DeleteMarker {
@@ -326,6 +314,17 @@ impl Engine {
         };
         let mut ledger = Ledger::new(last_modified).caused_by(cause);
         let name = ledger.push_marker(place, &displaced, marker)?;
+        // While versioning is suspended, the marker takes the place of the null version, and so deletes it.
+        if bucket.flags.versioning == Versioning::Suspended
+            && bucket.has_second_copy()
+            && let (_, Some(null)) = self.find_version(place, Some(VersionName::Null)).await?
+        {
+            self.note_last_copy(&bucket, &null, &mut ledger).await?;
+            if ledger.was_unreadable {
+                let stamp = VersionStamp::of(&null.version);
+                ledger.bury(place, VersionName::Null, Some(null.version.ordered_id()), Some(stamp));
+            }
+        }
         Ok(Some((ledger, DeleteOutcome::Marked(name))))
     }
 
@@ -345,6 +344,7 @@ impl Engine {
             Version::Marker(_) => (LockWaiver::default(), DeleteOutcome::MarkerRemoved),
         };
         ledger.bucket_unchanged(bucket)?;
+        self.note_last_copy(bucket, version, &mut ledger).await?;
         let successor =
             if version.is_head { self.read_successor(place, version).await? } else { None };
         let kept = match bucket.flags.newest_snapshot {

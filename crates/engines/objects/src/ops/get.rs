@@ -217,8 +217,11 @@ impl Engine {
             return Ok(Some(one(slice(&plain, &range))));
         };
         let Some(read) = self.inner.reads.open(began, target) else { return Ok(None) };
-        let stream = self.open_shards(object, key, range, route).await?;
-        Ok(Some(Box::pin(Open::new(stream, read))))
+        let opened = self.open_shards(object, key, range, route).await;
+        if matches!(opened, Err(Failure::Read(_))) {
+            self.file_after_failed_read().await;
+        }
+        Ok(Some(Box::pin(Open::new(opened?, read))))
     }
 
     /// The plaintext of `range` of a body that is not inline. The caller keeps it from collection.

@@ -1,7 +1,8 @@
 //! What reads found damaged, on its way to becoming repair tasks; and the census of tasks.
 //!
-//! A read only notes a blob here; a worker files the tasks, a few at a time, each blob once in a while. It drops the
-//! notes about a drive that has returned. Not here: how tasks are filed and what becomes of them (`repair`).
+//! A read notes a blob here; a worker files the tasks, a few at a time, each blob once in a while. It drops the notes
+//! about a drive that has returned. A drive calls a shard with wrong bytes whole, so only these notes keep a verdict from
+//! doing the same: they go first, and a read that has failed files them itself. Not here: how tasks are filed and what becomes of them (`repair`).
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::{ControlFlow, Range};
@@ -11,7 +12,7 @@ use std::time::Duration;
 
 use blobs::{Damage, DamageKind, OnDamage, ReadBase, Relocate};
 use futures::FutureExt as _;
-use net::DriveState;
+use net::{DriveState, ShardId};
 use object_records::blob::{self, Blob};
 use object_records::counter::{self, Counter};
 use object_records::repair::{Fault, Missed, Reason};
@@ -34,6 +35,8 @@ const FILED_PER_STEP: usize = 16;
 /// How long a blob is not filed again.
 const QUIET: Duration = Duration::from_secs(600);
 const INTERVAL: Duration = Duration::from_secs(1);
+/// A failed read waits this long for its task.
+const FILING_PATIENCE: Duration = Duration::from_secs(2);
 
 /// Blobs whose damage is not filed yet.
 #[derive(Default)]
@@ -46,6 +49,8 @@ struct State {
     waiting: BTreeMap<BlobId, Found>,
     /// When a blob was last filed, by the monotonic clock.
     filed: HashMap<BlobId, Duration>,
+    /// The copies in which reads have met wrong bytes, whether or not they are filed.
+    corrupt: BTreeSet<(BlobId, u8, CopyId)>,
 }
 
 struct Found {
@@ -54,6 +59,10 @@ struct Found {
 }
 
 impl Found {
+    fn is_corrupt(&self) -> bool {
+        self.copies.values().any(|(fault, _)| *fault == Fault::Corrupt)
+    }
+
     fn finding(&self, blob: BlobId) -> Finding {
         let copies = self.copies.iter();
         let copies = copies.map(|(&(index, copy), &(fault, _))| Missed { index, copy, fault });
@@ -74,12 +83,16 @@ pub(crate) fn missed(damage: Damage) -> Missed {
 impl DamageQueue {
     fn note(&self, home: Home, id: BlobId, damage: Damage, now: Duration) {
         let mut state = self.state.lock();
-        let quiet = state.filed.get(&id).is_some_and(|&at| now < at + QUIET);
-        let room = state.waiting.len() < WAITING_MAX;
+        let Missed { index, copy, fault } = missed(damage);
+        if state.corrupt.len() >= WAITING_MAX {
+            state.corrupt.pop_first();
+        }
+        let is_news = fault == Fault::Corrupt && state.corrupt.insert((id, index, copy));
+        let quiet = !is_news && state.filed.get(&id).is_some_and(|&at| now < at + QUIET);
+        let room = state.waiting.len() < if is_news { 2 * WAITING_MAX } else { WAITING_MAX };
         if !quiet && (room || state.waiting.contains_key(&id)) {
             let fresh = || Found { home, copies: BTreeMap::new() };
             let found = state.waiting.entry(id).or_insert_with(fresh);
-            let Missed { index, copy, fault } = missed(damage);
             let (worst, _) =
                 found.copies.entry((index, copy)).or_insert((fault, damage.copy.drive));
             *worst = fault.min(*worst);
@@ -88,6 +101,15 @@ impl DamageQueue {
 
     fn len(&self) -> usize {
         self.state.lock().waiting.len()
+    }
+
+    /// Whether a read of this process has met wrong bytes in `shard`.
+    pub(crate) fn has_met_corrupt(&self, shard: ShardId) -> bool {
+        self.state.lock().corrupt.contains(&(shard.blob, shard.index, shard.copy))
+    }
+
+    fn has_corrupt_waiting(&self) -> bool {
+        self.state.lock().waiting.values().any(Found::is_corrupt)
     }
 
     /// Drops the notes that only say that a drive was away, if it answers again. The sweep after its return finds what it
@@ -102,12 +124,16 @@ impl DamageQueue {
 
     /// This blob has been repaired: what is found from now on is news.
     pub(crate) fn repaired(&self, id: BlobId) {
-        self.state.lock().filed.remove(&id);
+        let mut state = self.state.lock();
+        state.filed.remove(&id);
+        state.corrupt.retain(|(blob, ..)| *blob != id);
     }
 
     fn take(&self, now: Duration) -> Vec<(BlobId, Found)> {
         let mut state = self.state.lock();
-        let ids: Vec<BlobId> = state.waiting.keys().take(FILED_PER_STEP).copied().collect();
+        let corrupt = state.waiting.iter().filter(|(_, found)| found.is_corrupt());
+        let others = state.waiting.iter().filter(|(_, found)| !found.is_corrupt());
+        let ids = Vec::from_iter(corrupt.chain(others).take(FILED_PER_STEP).map(|(id, _)| *id));
         if state.filed.len() >= WAITING_MAX {
             state.filed.retain(|_, &mut at| now < at + QUIET);
             // Forgetting costs no more than filing a blob twice.
@@ -137,6 +163,38 @@ impl Engine {
         let (on_damage, relocate) = self.callbacks(home);
         let opened = self.inner.blobs.open(blob.to_stored(), range, on_damage, Some(relocate));
         opened.await.map_err(|error| self.first_read_failure(error))
+    }
+
+    /// Files the wrong bytes that a failed read has met. Its client may delete the version next, on any machine.
+    #[runtime::boxed]
+    pub(crate) async fn file_after_failed_read(&self) {
+        if !self.inner.damage.has_corrupt_waiting() {
+            return;
+        }
+        // In a task of its own, because the notes that it has taken would end with a client that leaves.
+        let engine = self.clone();
+        let filing = tokio::spawn(async move { engine.file_noted_damage().await });
+        // The worker repeats what has failed.
+        runtime::timeout(&*self.inner.runtime.clock, FILING_PATIENCE, filing).await;
+    }
+
+    /// Files some of the notes, and returns their number.
+    async fn file_noted_damage(&self) -> Result<usize, Failure> {
+        let damage = &self.inner.damage;
+        if damage.len() > 0 {
+            damage.drop_returned(&self.drive_states().await);
+        }
+        let taken = damage.take(self.inner.runtime.clock.monotonic());
+        let findings: Vec<Finding> = taken.iter().map(|(id, found)| found.finding(*id)).collect();
+        match self.file_repair(&findings).await {
+            Ok(_) => Ok(taken.len()),
+            // What does not decode will not do so next time either.
+            Err(failure @ Failure::Damaged(_)) => Err(failure),
+            Err(failure) => {
+                taken.into_iter().for_each(|(id, found)| damage.give_back(id, found));
+                Err(failure)
+            }
+        }
     }
 
     /// The failure of a read that has not given out a byte yet.
@@ -221,23 +279,11 @@ impl Worker for Filer {
     }
 
     async fn step(&mut self) -> Result<Progress, String> {
-        let inner = &self.engine.inner;
-        if inner.damage.len() > 0 {
-            inner.damage.drop_returned(&self.engine.drive_states().await);
-        }
-        let taken = inner.damage.take(inner.runtime.clock.monotonic());
-        self.requested = self.requested.saturating_sub(taken.len()).min(inner.damage.len());
-        let findings: Vec<Finding> = taken.iter().map(|(id, found)| found.finding(*id)).collect();
-        match self.engine.file_repair(&findings).await {
-            Ok(_) if self.requested > 0 => Ok(Progress::More),
-            Ok(_) => Ok(Progress::Idle(INTERVAL)),
-            // What does not decode will not do so next time either.
-            Err(failure @ Failure::Damaged(_)) => Err(failure.to_string()),
-            Err(failure) => {
-                taken.into_iter().for_each(|(id, found)| inner.damage.give_back(id, found));
-                Err(failure.to_string())
-            }
-        }
+        let damage = &self.engine.inner.damage;
+        let filed = self.engine.file_noted_damage().await.map_err(|it| it.to_string())?;
+        self.requested = self.requested.saturating_sub(filed).min(damage.len());
+        let has_more = self.requested > 0 || damage.has_corrupt_waiting();
+        Ok(if has_more { Progress::More } else { Progress::Idle(INTERVAL) })
     }
 
     fn round_asked(&mut self) {

@@ -91,7 +91,7 @@ impl Engine {
         let mut all = Vec::new();
         if kept.number == 0 {
             all = self.kept_of(kept.source).await?;
-            all.retain(|other| other.cause == KeepingCause::Removed);
+            all.retain(KeptBucket::goes_with_its_source);
         }
         // It goes last, so that an operator still finds it after an interruption.
         all.push(kept.clone());

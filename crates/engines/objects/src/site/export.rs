@@ -266,7 +266,14 @@ impl Engine {
             let opened =
                 self.open_body(&object, body_key.as_ref(), beside, range.clone(), began, route);
             let Some(mut body) = opened.await? else { continue };
-            let mut bytes = BytesMut::with_capacity((range.end - range.start) as usize);
+            let len = (range.end - range.start) as usize;
+            let first = body.next().await.transpose()?.unwrap_or_default();
+            // A small object comes in one piece.
+            if first.len() == len {
+                return Ok(Some(first));
+            }
+            let mut bytes = BytesMut::with_capacity(len);
+            bytes.extend_from_slice(&first);
             while let Some(piece) = body.next().await {
                 bytes.extend_from_slice(&piece?);
             }

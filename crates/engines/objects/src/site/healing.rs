@@ -3,12 +3,10 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use object_records::name::{self, NameRecord};
-use object_records::version::{Version, VersionName};
-use object_records::{Home, Place, Record as _};
-use types::{BucketId, Revision};
+use object_records::version::Version;
+use object_records::{Home, Place};
 
-use super::export::{is_same_write, portable};
+use super::export::{has_customer_key, is_same_write, portable};
 use super::{BucketCopy, SiteError};
 use crate::engine::Engine;
 use crate::error::Failure;
@@ -59,26 +57,11 @@ impl Engine {
         let found = found.filter(|stored| is_same_write(&stored.version, version));
         self.refill_piece(place, found, piece.start, piece.end - piece.start, body).await
     }
-
-    /// The revision at which a client deleted the version of this name, if its bytes could not be read then.
-    ///
-    /// # Errors
-    /// [`Failure`].
-    #[runtime::boxed]
-    pub async fn unreadable_removal(
-        &self,
-        bucket: BucketId,
-        key: &str,
-        name: VersionName,
-    ) -> Result<Option<Revision>, Failure> {
-        let place = Place { home: Home::of(bucket), key };
-        let [Some(found)] = self.look([name::key(place, name)]).await? else { return Ok(None) };
-        Ok(NameRecord::decode(&found.value)?.was_unreadable.then_some(found.revision))
-    }
 }
 
 impl BucketCopy {
-    /// See [`Engine::export_range`].
+    /// See [`Engine::export_range`]. The key's current object stands in if it has the same content, as after a copy onto
+    /// itself that has not arrived. The primary verifies the bytes.
     ///
     /// # Errors
     /// [`SiteError`].
@@ -92,6 +75,16 @@ impl BucketCopy {
         if version.object().is_none_or(|object| range.is_empty() || range.end > object.len) {
             return Err(SiteError::Mismatch);
         }
-        Ok(self.engine.export_range(self.bucket.id, key, version, range).await?)
+        let Self { engine, bucket, home, .. } = self;
+        if let Some(bytes) = engine.export_range(bucket.id, key, version, range.clone()).await? {
+            return Ok(Some(bytes));
+        }
+        let content = |version: &Version| version.object().map(|object| (object.len, object.etag));
+        let (_, head) = engine.find_version(Place { home: *home, key }, None).await?;
+        let head = head.map(|head| head.version).filter(|head| !has_customer_key(head));
+        let Some(head) = head.filter(|head| content(head) == content(version)) else {
+            return Ok(None);
+        };
+        Ok(engine.export_range(bucket.id, key, &head, range).await?)
     }
 }

@@ -235,7 +235,7 @@ impl Engine {
         if kept.number == 0 {
             // The newest removal of a key comes first, because a bucket without versioning takes only one.
             for removed in self.kept_of(kept.source).await?.iter().rev() {
-                if removed.cause == KeepingCause::Removed && removed.discard.is_none() {
+                if removed.goes_with_its_source() && removed.discard.is_none() {
                     Box::pin(self.put_back(removed, &bucket)).await?;
                     self.discard_bucket(removed).await?;
                 }

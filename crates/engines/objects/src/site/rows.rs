@@ -40,6 +40,8 @@ pub struct VersionRow {
     pub digest: Option<u128>,
     /// Set if only a client's key opens it.
     pub is_withheld: bool,
+    /// Set for an object that is not encrypted. The digest does not tell, because only the standby may encrypt more.
+    pub is_plain: bool,
 }
 
 /// The rows from one position up to another.
@@ -116,12 +118,19 @@ fn row_of(entry: &Entry) -> Option<VersionRow> {
         }
     };
     let Ok(version) = Version::decode(&entry.value) else {
-        return Some(VersionRow { position, name, digest: None, is_withheld: false });
+        return Some(VersionRow {
+            position,
+            name,
+            digest: None,
+            is_withheld: false,
+            is_plain: false,
+        });
     };
     Some(VersionRow {
         position: RowPosition { id: Reverse(version.ordered_id()), ..position },
         name: version.name(),
         is_withheld: has_customer_key(&version),
+        is_plain: version.object().is_some_and(|object| object.seal.is_none()),
         digest: Some(digest(&comparable(version).encode())),
     })
 }

@@ -46,6 +46,8 @@ pub struct SlotChange {
     pub evidence: Evidence,
     /// Set if the standby has reported that it has lost the bytes. It then asks its drives, and takes new bytes in their place.
     pub is_reported_lost: bool,
+    /// Set if the primary has deleted the slot's former version while it could not read it. The standby keeps that.
+    pub is_last_copy: bool,
 }
 
 /// The bytes of a version.
@@ -65,8 +67,7 @@ pub enum Evidence {
     Witnessed,
     /// They have not been compared yet. The primary has had it only if it arrived in this term.
     Suspect,
-    /// They were thought equal, and no change of the primary explains the difference. The same goes for a version that the
-    /// primary could not read when it deleted it: this may be the only copy.
+    /// They were thought equal, and no change of the primary explains the difference.
     Unexplained,
 }
 
@@ -421,6 +422,7 @@ impl SlotWork<'_> {
 
     fn is_unsent(&self, old: &Version) -> bool {
         match self.change.evidence {
+            _ if self.change.is_last_copy => true,
             Evidence::Witnessed => false,
             Evidence::Suspect => old.replication().received_in != self.copy.term,
             Evidence::Unexplained => true,
@@ -442,7 +444,7 @@ impl SlotWork<'_> {
         let mut is_locked = false;
         if let Version::Object(object) = &mut old.version {
             // The primary removes no version on hold, so it has lifted the hold since its last call.
-            object.lock.legal_hold.take_if(|_| !is_unsent);
+            object.lock.legal_hold.take_if(|_| !is_unsent || self.change.is_last_copy);
             is_retained = object.lock.retention.is_some_and(|it| it.until > engine.lock_date());
             let waiver = engine.lock_waiver(&object.lock, false).await?;
             is_locked = waiver.check_removal(&object.lock).is_err();

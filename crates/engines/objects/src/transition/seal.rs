@@ -2,6 +2,7 @@
 //!
 //! The version gets a blob or a part set of its own, so readers and copies of the old one are not disturbed.
 
+use bucket_rules::ChangeKind;
 use futures::channel::mpsc;
 use kv::Versioned;
 use object_records::bucket::Bucket;
@@ -101,6 +102,7 @@ impl BodyMove<'_> {
             if let Some(inline) = &inline {
                 ledger.attach(place, object, inline.inline());
             }
+            ledger.announce_object(place, ChangeKind::Sealed, object);
         };
         self.commit(moved, finish).await
     }

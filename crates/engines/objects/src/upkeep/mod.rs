@@ -16,11 +16,12 @@ pub(crate) mod survey;
 mod sweeps;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use blobs::VoidQueue;
+use copy_verdict::CensusFacts;
 use net::{DriveState, DriveStatus};
 use parking_lot::Mutex;
 use placement::{Drive, DriveRole};
@@ -36,6 +37,13 @@ use crate::upkeep::margin::Margins;
 use crate::upkeep::refills::Refills;
 use crate::upkeep::shares::Shares;
 use crate::upkeep::sweeps::SweepRequests;
+
+/// The census of shards that health keeps in this process.
+#[async_trait::async_trait]
+pub trait CensusSource: Send + Sync {
+    /// Holds the census against the drives as they are now.
+    async fn census_facts(&self) -> CensusFacts;
+}
 
 /// The documented log target of repair.
 const REPAIR_LOG: &str = "objects::repair";
@@ -119,7 +127,7 @@ pub(crate) struct Shared {
     /// See [`Engine::is_adopting`].
     pub(crate) adopting: AtomicBool,
     /// See [`Engine::use_census`].
-    pub(crate) census_source: Mutex<Option<std::sync::Weak<dyn crate::CensusSource>>>,
+    pub(crate) census_source: Mutex<Option<Weak<dyn CensusSource>>>,
     /// A lost blob was replaced, so the next round of repair looks at the resting tasks too.
     pub(crate) has_refilled: AtomicBool,
     /// Copies to be deleted, because no record will ever name them.

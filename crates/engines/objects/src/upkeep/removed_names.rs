@@ -53,9 +53,12 @@ impl NameSweeper {
                 return ControlFlow::Break(());
             }
             let owner = name::parse_key(key.as_bytes()).map(|(bucket, _)| bucket);
-            if owner.is_some_and(|id| self.deleted_buckets.contains(&id))
-                || NameRecord::decode(value)
-                    .is_ok_and(|it| it.removed.is_some_and(|(at, _)| at.0 < limit))
+            let record = NameRecord::decode(value).ok();
+            let is_old =
+                record.as_ref().and_then(|it| it.removed).is_some_and(|(at, _)| at.0 < limit);
+            // The standby may have yet to learn that it has the last copy.
+            let is_needed = record.is_some_and(|it| it.was_unreadable);
+            if is_old || (!is_needed && owner.is_some_and(|id| self.deleted_buckets.contains(&id)))
             {
                 batch.unchanged(key.clone(), Some(revision)).write(Write::Delete(key));
             } else {

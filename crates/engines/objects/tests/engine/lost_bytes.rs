@@ -5,7 +5,7 @@ use object_records::object::{Body, Object};
 use objects::*;
 use types::{BucketName, DriveId};
 
-use crate::repair::{Crew, all_is_whole};
+use crate::repair::{Crew, Harm, all_is_whole, blobs};
 use crate::sealing::{copy_request, finalize, named, put, record, write};
 use crate::support::*;
 
@@ -167,4 +167,43 @@ async fn open_uploads_with_lost_parts_are_aborted_and_garbage_parts_are_no_loss(
     assert!(left.is_empty(), "{left:?}");
     Crew::of(&world.engine).run("rebalance").await;
     assert_eq!(world.engine.repair_waits().moves, 0, "a garbage part waits for re-encoding");
+}
+
+/// Its only object has the same harm in three of its five shards.
+async fn harmed(harm: Harm) -> World {
+    let world = World::new().await;
+    world.put("a", &bytes(LARGE, 1)).await;
+    let blob = blobs(&world).await.remove(0);
+    for index in 0..3 {
+        harm.to(&world, &blob, index).await;
+    }
+    world
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_read_makes_the_loss_known_before_any_worker_runs() {
+    let world = harmed(Harm::Flip).await;
+    assert!(lost(&world).await.is_empty(), "no drive sees a flipped bit");
+    let begun = world.engine.get_object(world.on("a").await, GetRequest::default()).await;
+    if let Ok(found) = begun {
+        assert!(read(found.body).await.is_err());
+    }
+    assert_eq!(lost(&world).await.len(), 1);
+
+    let other = world.second_engine().await;
+    let within = GetRequest { selection: Selection::Suffix(1), ..GetRequest::default() };
+    assert!(world.engine.get_object(world.on("a").await, within).await.is_err());
+    assert_eq!(other.lost_versions(None, None).await.expect("a page").versions.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_spot_check_files_what_no_read_has_met() {
+    let world = harmed(Harm::Cut).await;
+    let tasks = async || {
+        let records = world.records().await;
+        records.iter().filter(|(key, _)| object_records::repair::parse_key(key).is_some()).count()
+    };
+    assert_eq!(tasks().await, 0);
+    world.engine.spot_check(std::time::Duration::from_secs(60)).await.expect("a check");
+    assert_eq!(tasks().await, 1);
 }

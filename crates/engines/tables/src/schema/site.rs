@@ -68,6 +68,9 @@ pub(crate) struct SiteState {
     pub(crate) log: Option<OwnLog>,
     /// Set from the beginning of following until the site takes writes.
     pub(crate) replica: Option<Replica>,
+    /// While the site follows: the other site's streams lack its records up to this revision.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) unshared_through: Option<Revision>,
 }
 
 impl Default for SiteState {
@@ -79,6 +82,7 @@ impl Default for SiteState {
             drops_unfinished: false,
             log: None,
             replica: None,
+            unshared_through: None,
         }
     }
 }

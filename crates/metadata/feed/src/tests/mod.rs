@@ -1,6 +1,7 @@
 //! Workers on a store in memory, with a clock that the test moves.
 
 mod parking;
+mod takeovers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

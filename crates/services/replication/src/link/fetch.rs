@@ -1,7 +1,7 @@
 //! Stores a later version under its id, as if the target had sent it as a replica. Its ETag or its checksum must prove
 //! the bytes.
 
-use copy_verdict::{BodyDigests, ReadableCopy};
+use copy_verdict::{BodyDigests, PartsReading, ReadableCopy};
 use object_records::seal::KmsOptions;
 use objects::{
     ChecksumAlgorithm, ChecksumKind, ChecksumValue, CompleteError, CompleteRequest, CompletedPart,
@@ -25,6 +25,14 @@ struct ObjectFetch<'a> {
     later: &'a LaterVersion,
     etag: Etag,
     checksum: Option<StoredChecksum>,
+}
+
+/// The parts of the target's copy that have been opened.
+#[derive(Default)]
+struct PartCursor {
+    last_number: u16,
+    count: u32,
+    bytes: u64,
 }
 
 impl OpenLink {
@@ -54,7 +62,13 @@ impl OpenLink {
         depth: RehearsalDepth,
     ) -> Result<Option<ReadableCopy>, SendError> {
         let Some(etag) = later.source.etag else { return Ok(None) };
-        let checksum = later.stored.checksum().filter(|it| it.kind == ChecksumKind::FullObject);
+        let Some(proof) = &self.source else { return Ok(None) };
+        let fetch =
+            ObjectFetch { link: self, proof, later, etag, checksum: later.stored.checksum() };
+        if let Some(digest) = fetch.digest_of_parts().filter(|_| depth != RehearsalDepth::Sample) {
+            return Box::pin(fetch.rehearse_parts(digest)).await.map(Some);
+        }
+        let checksum = fetch.checksum.filter(|it| it.kind == ChecksumKind::FullObject);
         let md5 = (etag.parts == 0 && checksum.is_none()).then_some(etag.md5);
         let digests = BodyDigests { len: later.len, md5, checksum: checksum.map(|it| it.value) };
         let place = CopyPlace::ours(later.key.as_str(), later.source.name);
@@ -134,6 +148,49 @@ impl ObjectFetch<'_> {
         })
     }
 
+    /// The digest that proves the bytes, if it is one of the parts' digests.
+    fn digest_of_parts(&self) -> Option<ChecksumValue> {
+        match self.checksum_of_parts() {
+            _ if self.etag.parts == 0 => None,
+            Some(it) => (it.kind == ChecksumKind::Composite).then(|| it.value.clone()),
+            None => ChecksumValue::new(ChecksumAlgorithm::Md5, &self.etag.md5),
+        }
+    }
+
+    async fn rehearse_parts(&self, digest: ChecksumValue) -> Result<ReadableCopy, SendError> {
+        let _place = self.link.place_for_download(self.later.len).await;
+        let mut reading = PartsReading::new(self.later.len, digest);
+        let mut cursor = PartCursor::default();
+        while let Some((_, part)) = self.next_part(&mut cursor).await? {
+            reading.read(s3_client::pace::paced(part.bytes, self.link.limit.clone())).await?;
+        }
+        Ok(reading.verdict().readable().ok_or(SendRefusal::UnprovenBytes)?)
+    }
+
+    /// Opens the part after those of `cursor`.
+    async fn next_part(
+        &self,
+        cursor: &mut PartCursor,
+    ) -> Result<Option<(PartNumber, Download)>, S3Error> {
+        while cursor.count < self.etag.parts
+            && let Some(number) = PartNumber::new((cursor.last_number + 1).into())
+        {
+            cursor.last_number += 1;
+            let part = match self.get(ReadSpan::Part(number)).await {
+                // The numbers may have gaps. MinIO keeps some objects in fewer parts than their ETag names.
+                Err(error) if error.status() == Some(416) && cursor.bytes < self.later.len => {
+                    continue;
+                }
+                Err(error) if error.status() == Some(416) => break,
+                part => part?,
+            };
+            cursor.count += 1;
+            cursor.bytes += part.len.ok_or(S3Error::Malformed)?;
+            return Ok(Some((number, part)));
+        }
+        Ok(None)
+    }
+
     async fn put_in_parts(&self) -> Result<(), SendError> {
         let Self { link, proof, later, .. } = *self;
         let new = NewUpload {
@@ -173,14 +230,8 @@ impl ObjectFetch<'_> {
     async fn put_parts(&self, upload: UploadId) -> Result<Vec<CompletedPart>, SendError> {
         let Self { link, proof, later, .. } = *self;
         let mut parts = Vec::new();
-        let mut fetched_bytes = 0;
-        for number in (1..).map_while(PartNumber::new) {
-            let reply = match self.get(ReadSpan::Part(number)).await {
-                // The numbers may have gaps. MinIO keeps some objects in fewer parts than their ETag names.
-                Err(error) if error.status() == Some(416) && fetched_bytes < later.len => continue,
-                Err(error) if error.status() == Some(416) => break,
-                reply => reply?,
-            };
+        let mut cursor = PartCursor::default();
+        while let Some((number, reply)) = self.next_part(&mut cursor).await? {
             let len = reply.len.ok_or(S3Error::Malformed)?;
             let checksum = self.checksum_of_parts().map(|it| DeclaredChecksum {
                 algorithm: it.value.algorithm(),
@@ -192,10 +243,6 @@ impl ObjectFetch<'_> {
             let stored = link.engine.put_part(proof.for_replica(&later.key).into_write(), request);
             let etag = stored.await.map_err(of_upload)?.etag;
             parts.push(CompletedPart { number, etag, checksum: None });
-            fetched_bytes += len;
-            if parts.len() == self.etag.parts as usize {
-                break;
-            }
         }
         Ok(parts)
     }

@@ -1,9 +1,9 @@
 //! Reads what the target holds of one version. It writes nothing.
 
-use copy_verdict::{BodyDigests, CopyDoubt, ReadableCopy};
+use copy_verdict::{BodyDigests, CopyDoubt, CopyVerdict, ReadableCopy};
 use futures::{StreamExt as _, TryStreamExt as _};
 use object_records::name::{REMOVED_KEPT_DAYS, VersionStamp};
-use object_records::object::Object;
+use object_records::object::{Body, Object};
 use object_records::replica::ReplicaState;
 use object_records::version::{Version, VersionName};
 use objects::Tags;
@@ -22,7 +22,7 @@ const DAY_S: u64 = 24 * 3600;
 pub(crate) enum Evidence {
     /// No bodies.
     Headers,
-    /// Both bodies where the ETags prove nothing, and the last byte where the target does not ask its drives.
+    /// Both bodies where the ETags prove nothing, and the last byte of each part where the target does not ask its drives.
     Bytes,
 }
 
@@ -62,6 +62,8 @@ pub(crate) enum OtherContent {
     Headers,
     #[error("other bytes")]
     Bytes,
+    #[error("no version id at the target, so a write could erase it")]
+    NoVersionId,
     #[error("marker missing at the target")]
     NoMarker,
     #[error("a marker at the target")]
@@ -100,6 +102,9 @@ impl OpenLink {
             return Ok(content);
         }
         self.require_lasting(&stored).await?;
+        if self.is_null_backup(&stored) {
+            return Ok(TargetState::Other(OtherContent::NoVersionId));
+        }
         Box::pin(self.compare_settings(place, object, &stored, content)).await
     }
 
@@ -179,7 +184,7 @@ impl OpenLink {
         let copy = match (described.readable().filter(|_| !self.distrusts_etag(object)), evidence) {
             (Some(copy), Evidence::Headers) => Some(copy),
             (Some(copy), Evidence::Bytes) if keeps_etags => Some(copy),
-            (Some(copy), Evidence::Bytes) => self.read_last_byte(place, object, copy).await?,
+            (Some(copy), Evidence::Bytes) => self.read_last_bytes(place, object, copy).await?,
             (None, Evidence::Headers) => return Ok(TargetState::Unproven),
             (None, Evidence::Bytes) => Box::pin(self.compare_bytes(place, object)).await?,
         };
@@ -199,23 +204,42 @@ impl OpenLink {
     }
 
     /// Other servers answer a HEAD from their records, also when their drives have lost the bytes.
-    async fn read_last_byte(
+    async fn read_last_bytes(
         &self,
         place: CopyPlace<'_>,
         object: &Object,
         described: ReadableCopy,
-    ) -> Result<Option<ReadableCopy>, S3Error> {
-        let Some(last) = object.len.checked_sub(1) else { return Ok(Some(described)) };
-        let download = match self.store.read(place, ReadSpan::Range(last..object.len)).await {
-            // An archive serves no byte without a restore.
-            Err(error) if error.code() == "InvalidObjectState" => return Ok(Some(described)),
-            download => download?,
-        };
+    ) -> Result<Option<ReadableCopy>, SendError> {
+        let mut lengths = vec![object.len];
+        if let (Body::Parts(_), Some(source)) = (&object.body, &self.source) {
+            let name = object.lineage.name(object.version);
+            let parts = self.engine.export_parts(source, place.key, name).await?;
+            lengths = parts.iter().map(|part| part.len).collect();
+        }
+        let mut verdict = described.verdict();
+        let mut end = 0;
+        for len in lengths.into_iter().filter(|len| *len > 0) {
+            end += len;
+            match self.read_byte(place, object, end - 1).await {
+                // An archive serves no byte without a restore.
+                Err(error) if error.code() == "InvalidObjectState" => break,
+                read => verdict = verdict.and(read?),
+            }
+        }
+        Ok(verdict.readable())
+    }
+
+    async fn read_byte(
+        &self,
+        place: CopyPlace<'_>,
+        object: &Object,
+        offset: u64,
+    ) -> Result<CopyVerdict, S3Error> {
+        let download = self.store.read(place, ReadSpan::Range(offset..offset + 1)).await?;
         // A server may ignore the range.
         let len = download.len.filter(|len| *len == object.len).unwrap_or(1);
         let expected = BodyDigests { len, ..BodyDigests::default() };
-        let read = copy_verdict::read_whole(download.bytes, &expected).await?;
-        Ok(described.verdict().and(read).readable())
+        copy_verdict::read_whole(download.bytes, &expected).await
     }
 
     /// `None` if the copy has other bytes, or the version is gone here.
@@ -244,7 +268,9 @@ impl OpenLink {
     ) -> Result<TargetState, SendError> {
         let lock = stored.lock();
         let has_own_hold = lock.legal_hold == Some(true) && object.lock.legal_hold != Some(true);
-        if has_own_hold || !lock.covers(&object.lock, self.clock.now()) {
+        // Only an Undercroft can tell its own hold from one that was lifted here.
+        let may_lift = self.target.kind == TargetKind::Undercroft;
+        if (has_own_hold && may_lift) || !lock.covers(&object.lock, self.clock.now()) {
             return Ok(TargetState::Stale("other lock"));
         }
         match (self.has_tags(place, object, stored).await, content) {
@@ -252,6 +278,9 @@ impl OpenLink {
             (Err(error), _) if !error.is_unsupported() => Err(error.into()),
             (Err(_), TargetState::Holds(copy)) => {
                 Ok(TargetState::HoldsWithout(copy, ITS_TAGS.to_owned()))
+            }
+            (_, TargetState::Holds(copy)) if has_own_hold => {
+                Ok(TargetState::HoldsWithout(copy, "lifting the target's legal hold".to_owned()))
             }
             (_, content) => Ok(content),
         }

@@ -3,6 +3,7 @@
 //! Such a version is one that the target has got from this bucket, and that this site neither holds nor has removed. Its date
 //! proves nothing, because an import keeps an old one. Where the records cannot tell, the version is reported as doubtful.
 
+use feed::LostSpan;
 use object_records::replica::{ReplicaSource, ReplicaState};
 use object_records::version::{self, VersionName};
 use objects::{Etag, Failure, Tags, VersionStamp};
@@ -10,13 +11,15 @@ use s3_client::{RemotePage, RemoteVersion, S3Error, VersionQuery};
 use types::{ObjectKey, UnixMillis};
 
 use super::OpenLink;
-use super::restored::{lost_span_of, would_remember_removal};
+use super::restored::{lost_span_of, was_undone, would_remember_removal};
 use crate::fault::SendError;
 use crate::store::{CopyPlace, HeadAnswer, HeadQuestion, StoredHeaders};
 use crate::target::TargetKind;
 
 const TOO_OLD: &str = "too old to fetch";
 const OTHER_ORIGIN: &str = "sent by another bucket";
+const OUTSIDE_RULES: &str = "outside the rules that the backup has: widen them, and fetch again";
+const WITHOUT_ID: &str = "written after the backup, and this target keeps no ids to fetch it by";
 
 /// The writer of a version at the target.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -25,6 +28,13 @@ enum VersionOrigin {
     /// A link of a bucket with another id, which may be a predecessor of this one.
     OtherBucket,
     Client,
+}
+
+/// Whether this bucket should have a version that it lacks.
+enum VersionClaim {
+    None,
+    Doubtful(&'static str),
+    Sure,
 }
 
 /// A version that a fetch brings back.
@@ -47,13 +57,22 @@ pub(crate) enum RemoteFinding {
 }
 
 impl OpenLink {
-    /// A page of the target's versions.
+    /// A page of the target's versions; of one without our ids, only the current ones.
     pub(crate) async fn list_target(
         &self,
         after: Option<(String, String)>,
     ) -> Result<RemotePage, S3Error> {
-        let query = VersionQuery { prefix: self.prefix(), after, ..VersionQuery::default() };
-        self.store.list(&query).await
+        let is_current = !self.keeps_ids();
+        let query = VersionQuery { after, is_current, ..VersionQuery::default() };
+        // The rules may have been widened after the backup. Other sources may share the target, so that is of use only
+        // where each version names its sender.
+        if self.target.kind == TargetKind::Undercroft && !self.prefix().is_empty() {
+            match self.store.list(&query).await {
+                Err(error) if error.status() == Some(403) => {}
+                page => return page,
+            }
+        }
+        self.store.list(&VersionQuery { prefix: self.prefix(), ..query }).await
     }
 
     pub(crate) async fn judge_remote(
@@ -61,10 +80,21 @@ impl OpenLink {
         listed: &RemoteVersion,
     ) -> Result<RemoteFinding, SendError> {
         let is_selected = self.rules.rules.iter().any(|rule| listed.key.starts_with(&rule.prefix));
-        let key = ObjectKey::new(listed.key.as_str()).ok().filter(|_| is_selected);
+        let date = UnixMillis::parse_rfc3339(&listed.last_modified);
+        let is_undone = date.is_some_and(|date| was_undone(&self.lost_spans, date));
+        let may_be_ours = is_selected || self.target.kind == TargetKind::Undercroft;
+        let key = ObjectKey::new(listed.key.as_str()).ok().filter(|_| may_be_ours);
         let (Some(proof), Some(key)) = (&self.source, key) else {
             return Ok(RemoteFinding::Settled);
         };
+        if !self.keeps_ids() {
+            let is_lacking = is_undone && !self.has_content_of(listed).await?;
+            return Ok(if is_lacking {
+                RemoteFinding::Doubtful(WITHOUT_ID)
+            } else {
+                RemoteFinding::Settled
+            });
+        }
         let Some((name, stamp)) = self.identity_of(listed) else {
             return Ok(RemoteFinding::Settled);
         };
@@ -80,27 +110,16 @@ impl OpenLink {
         else {
             return Ok(RemoteFinding::Settled);
         };
-        let created = proof.resource().created_at;
-        // A bucket that was created again after the restore has another id than the one that it stands for.
-        let is_successor = self.lost_spans.last().is_some_and(|span| created >= span.until_ms);
-        let doubt = match self.origin_of(name, &stored) {
-            VersionOrigin::Client => return Ok(RemoteFinding::Settled),
-            VersionOrigin::OtherBucket if !is_successor => {
-                match lost_span_of(&self.lost_spans, stamp.date) {
-                    Some(_) => Some(OTHER_ORIGIN),
-                    None => return Ok(RemoteFinding::Settled),
-                }
-            }
-            _ if would_remember_removal(
-                &self.lost_spans,
-                stamp.date,
-                created,
-                self.clock.now(),
-            ) =>
-            {
-                None
-            }
-            _ => Some(TOO_OLD),
+        let names_this_bucket =
+            stored.text(ReplicaState::ORIGIN_HEADER) == self.target.bucket_id.to_string();
+        if !is_selected && !names_this_bucket {
+            return Ok(RemoteFinding::Settled);
+        }
+        let origin = self.origin_of(name, &stored);
+        let doubt = match self.claim_on(origin, stamp.date, proof.resource().created_at) {
+            VersionClaim::None => return Ok(RemoteFinding::Settled),
+            VersionClaim::Doubtful(doubt) => Some(doubt),
+            VersionClaim::Sure => None,
         };
         let mut tags = Tags::new();
         // A HEAD omits the tags and the lock for a key that may not read them. Only these requests are refused.
@@ -109,7 +128,9 @@ impl OpenLink {
         }
         let rule = self.rules.deciding(&listed.key, &tags).pop();
         if !rule.is_some_and(|rule| !listed.is_marker || rule.sends_markers()) {
-            return Ok(RemoteFinding::Settled);
+            let was_sent = is_undone || (names_this_bucket && !self.lost_spans.is_empty());
+            let doubt = was_sent.then_some(RemoteFinding::Doubtful(OUTSIDE_RULES));
+            return Ok(doubt.unwrap_or(RemoteFinding::Settled));
         }
         if let Some(doubt) = doubt {
             return Ok(RemoteFinding::Doubtful(doubt));
@@ -122,6 +143,46 @@ impl OpenLink {
         let source = ReplicaSource::stamped(name, stamp);
         let later = LaterVersion { key, source, len: listed.size, stored, tags };
         Ok(RemoteFinding::Later(Box::new(later)))
+    }
+
+    /// The claim of this bucket, which was `created` then, on a version of this `date` that it lacks.
+    fn claim_on(
+        &self,
+        origin: VersionOrigin,
+        date: UnixMillis,
+        created: UnixMillis,
+    ) -> VersionClaim {
+        let spans = &self.lost_spans;
+        // A bucket that was created again after a restore has another id than the one that it stands for.
+        let follows = |span: &LostSpan| created >= span.until_ms;
+        // A later restore may have undone its fetch of what the former bucket had sent.
+        let is_successor =
+            spans.last().is_some_and(follows) || (date <= created && spans.iter().any(follows));
+        match origin {
+            VersionOrigin::Client => VersionClaim::None,
+            VersionOrigin::OtherBucket if !is_successor => match lost_span_of(spans, date) {
+                Some(_) => VersionClaim::Doubtful(OTHER_ORIGIN),
+                None => VersionClaim::None,
+            },
+            _ if would_remember_removal(spans, date, created, self.clock.now()) => {
+                VersionClaim::Sure
+            }
+            _ => VersionClaim::Doubtful(TOO_OLD),
+        }
+    }
+
+    /// Whether the current object here has the bytes of the one that a target without our ids has listed.
+    async fn has_content_of(&self, listed: &RemoteVersion) -> Result<bool, SendError> {
+        let head = self.read(&listed.key, None).await?;
+        let object = head.as_ref().and_then(|head| head.version.object());
+        let Some(object) = object.filter(|object| object.len == listed.size) else {
+            return Ok(false);
+        };
+        if object.etag.to_text() == listed.etag.trim_matches('"') {
+            return Ok(true);
+        }
+        let place = CopyPlace::ours(&listed.key, object.lineage.name(object.version));
+        Ok(Box::pin(self.compare_bytes(place, object)).await?.is_some())
     }
 
     /// `None` for a version whose id, date or ETag this site cannot have sent.

@@ -26,16 +26,15 @@ use types::BucketId;
 use crate::error::ReplicationError;
 use crate::fault::SendError;
 use crate::handle::{LinkStatus, Replication, SourceProof, no_rule};
-use crate::store::{ServerStore, StoredHeaders, TargetStore, TargetVersioning, VersionBytes};
+use crate::store::{
+    STREAMS_MAX, ServerStore, StoredHeaders, TargetStore, TargetVersioning, VersionBytes,
+};
 use crate::target::{ReplicationTarget, TargetKind};
 use crate::turns::KeyTurns;
 
 pub(crate) use inspect::{Evidence, TargetState};
 pub(crate) use later::{LaterVersion, RemoteFinding};
 pub use refill::RehearsalDepth;
-
-/// Bodies that a link streams at once.
-pub(crate) const STREAMS_MAX: usize = 4;
 
 /// One bucket and one of its targets.
 pub(crate) struct OpenLink {
@@ -174,6 +173,12 @@ impl OpenLink {
     /// Whether a plain write or deletion at the target keeps the object that `stored` describes.
     async fn survives_next_write(&self, stored: &StoredHeaders) -> Result<bool, SendError> {
         Ok(stored.is_versioned() || self.store.versioning().await? == TargetVersioning::On)
+    }
+
+    /// Whether a backup's copy is from before the target's versioning. A suspension of that would let the next write erase
+    /// it before any reply shows the suspension, so it is sent again and gets an id.
+    fn is_null_backup(&self, stored: &StoredHeaders) -> bool {
+        !self.keeps_ids() && self.is_backup() && !stored.is_versioned()
     }
 
     /// Refuses to count on an object of a plain S3 that the next write would erase, if the link is a backup.

@@ -28,6 +28,11 @@ pub(super) fn lost_span_of(spans: &[LostSpan], date: UnixMillis) -> Option<&Lost
     spans.iter().enumerate().rfind(is_within).map(|(_, span)| span)
 }
 
+/// As [`lost_span_of`], but no span outlasts its restore. Other writers may share the target.
+pub(super) fn was_undone(spans: &[LostSpan], date: UnixMillis) -> bool {
+    lost_span_of(spans, date).is_some_and(|span| date.0 <= span.until_ms.0 + MACHINE_SKEW_MS)
+}
+
 /// Whether this site would still have the record of deleting a version of this `date` from a bucket that was `created`
 /// then. Only that record tells a deleted version from a lost one: an import or a long upload has an old date too.
 pub(super) fn would_remember_removal(

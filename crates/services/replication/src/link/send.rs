@@ -38,8 +38,8 @@ struct ObjectDelivery<'a> {
     reason: TaskKind,
 }
 
-/// A copy of a noncurrent version that lacks its lock.
-struct UnlockedCopy {
+/// A copy of a noncurrent version that lacks its lock or its tags.
+struct StaleCopy {
     id: String,
     is_latest: bool,
     stored: StoredHeaders,
@@ -234,6 +234,9 @@ impl<'a> ObjectDelivery<'a> {
             _ => return Ok(None),
         };
         link.require_lasting(&stored).await?;
+        if link.is_null_backup(&stored) {
+            return Ok(None);
+        }
         omission = Box::pin(self.update(place).run(&stored)).await?.map(str::to_owned).or(omission);
         Ok(Some(SendOutcome::held(proof, omission)))
     }
@@ -304,7 +307,8 @@ impl<'a> ObjectDelivery<'a> {
         }
     }
 
-    /// Searches a target without our ids for a copy from the time when this version was current, and gives it the lock.
+    /// Searches a target without our ids for a copy from the time when this version was current, and gives it the lock
+    /// and the tags.
     async fn find_noncurrent(&self) -> Result<SendOutcome, SendError> {
         let Self { link, key, object, .. } = *self;
         if link.store.versioning().await? == TargetVersioning::Off {
@@ -320,7 +324,7 @@ impl<'a> ObjectDelivery<'a> {
         copies.retain(|copy| copy.key == key && !copy.is_marker && copy.size == object.len);
         let etag = object.etag.to_text();
         copies.sort_by_key(|copy| copy.etag.trim_matches('"') != etag);
-        let mut unlocked = Vec::new();
+        let mut stale = Vec::new();
         for copy in copies.into_iter().take(COPIES_COMPARED_MAX) {
             let place = CopyPlace { key, name: CopyName::Theirs(&copy.version_id) };
             let HeadAnswer::Object(stored) =
@@ -331,28 +335,43 @@ impl<'a> ObjectDelivery<'a> {
             let content = link.compare_content(place, object, &stored, Evidence::Bytes).await?;
             let TargetState::Holds(proof) = content else { continue };
             link.require_lasting(&stored).await?;
-            if self.is_protected_by(stored.lock()) {
+            if self.is_protected_by(stored.lock()) && !self.lacks_new_tags(place, &stored).await? {
                 return Ok(SendOutcome::Held(proof));
             }
-            unlocked.push(UnlockedCopy {
-                id: copy.version_id,
-                is_latest: copy.is_latest,
-                stored,
-                proof,
-            });
+            stale.push(StaleCopy { id: copy.version_id, is_latest: copy.is_latest, stored, proof });
         }
         // Several versions may have the same bytes, and a lock on the wrong copy may be irreversible.
-        if unlocked.len() > 1 {
-            unlocked.retain(|copy| !copy.is_latest);
+        if stale.len() > 1 {
+            stale.retain(|copy| !copy.is_latest);
         }
-        match &unlocked[..] {
-            [] => Ok(SendOutcome::Superseded),
-            [copy] => {
-                let place = CopyPlace { key, name: CopyName::Theirs(&copy.id) };
-                Box::pin(self.update(place).add_lock(&copy.stored)).await?;
-                Ok(SendOutcome::Held(copy.proof))
-            }
-            _ => Err(SendRefusal::WeakerLock.into()),
+        let copy = match &stale[..] {
+            [] => return Ok(SendOutcome::Superseded),
+            [copy] => copy,
+            _ => return Err(SendRefusal::AmbiguousCopy.into()),
+        };
+        let update = self.update(CopyPlace { key, name: CopyName::Theirs(&copy.id) });
+        // The current object may be the copy of a later version, whose tags must stay.
+        if copy.is_latest {
+            Box::pin(update.add_lock(&copy.stored)).await?;
+            let lacks_tags = self.lacks_new_tags(update.place, &copy.stored).await?;
+            return Ok(SendOutcome::held(copy.proof, lacks_tags.then(|| ITS_TAGS.to_owned())));
+        }
+        let omission = Box::pin(update.run(&copy.stored)).await?;
+        Ok(SendOutcome::held(copy.proof, omission.map(str::to_owned)))
+    }
+
+    /// Whether the version was tagged after its write, and the copy has other tags.
+    async fn lacks_new_tags(
+        &self,
+        place: CopyPlace<'_>,
+        stored: &StoredHeaders,
+    ) -> Result<bool, S3Error> {
+        if self.object.replication.tags_at.0 == 0 {
+            return Ok(false);
+        }
+        match self.link.has_tags(place, self.object, stored).await {
+            Err(error) if error.is_unsupported() => Ok(false),
+            has_tags => Ok(!has_tags?),
         }
     }
 }

@@ -2,7 +2,8 @@
 //!
 //! An Undercroft merges what it is sent. MinIO would take a replica's request in place of its lock, so it gets the requests
 //! of a client, as a plain S3 does: the target then judges each against the lock that it has at that moment, which no
-//! earlier read could know. Whatever was written is read back.
+//! earlier read could know. Only a change from governance to compliance bypasses that, because S3 has no other request for
+//! it. Whatever was written is read back.
 
 use object_records::object::Object;
 use object_records::replica::ChangeCause;
@@ -117,8 +118,14 @@ impl SettingsUpdate<'_> {
         for change in lacks_hold.then_some(SettingChange::Hold).into_iter().chain(retention) {
             self.link.store.change(self.place, change).await?;
         }
-        let is_protected = self.is_protected_by(&self.read_back().await?);
-        if is_protected { Ok(()) } else { Err(SendRefusal::WeakerLock.into()) }
+        let stored = self.read_back().await?;
+        if self.is_protected_by(&stored) {
+            return Ok(());
+        }
+        let mode = |lock: ObjectLock| lock.retention.map(|retention| retention.mode);
+        let is_stricter = mode(stored.lock()) == Some(RetentionMode::Compliance)
+            && mode(wanted) == Some(RetentionMode::Governance);
+        Err(if is_stricter { SendRefusal::StricterMode } else { SendRefusal::WeakerLock }.into())
     }
 
     async fn set_tags(&self, stored: &StoredHeaders) -> Result<Option<&'static str>, SendError> {

@@ -98,7 +98,8 @@ impl LinkSink {
     ) -> Result<(), LinkOutage> {
         // A HEAD does not tell a missing bucket from a missing version.
         self.prober.probe(&self.link).await?;
-        if !self.link.keeps_ids() {
+        // Such a target supplies no later versions. Only a fetch must know what it leaves there.
+        if !self.link.keeps_ids() && work == LaterWork::Count {
             pass.stage = CheckStage::Source(None);
             return Ok(());
         }

@@ -4,7 +4,7 @@ use futures::{StreamExt as _, stream};
 use objects::{Failure, LostPage, LostVersion, RefillOutcome};
 
 use super::state::{RefillPass, RefillStage};
-use crate::fault::LinkOutage;
+use crate::fault::{LinkOutage, SendError};
 use crate::sink::{CONCURRENCY, LinkSink};
 
 impl LinkSink {
@@ -65,22 +65,23 @@ impl LinkSink {
             match outcome? {
                 Ok(RefillOutcome::Refilled | RefillOutcome::Needless) => count_refilled(pass),
                 Ok(RefillOutcome::Busy) => busy.push(version),
-                Err(error) => failed.push((version, error.to_string())),
+                Err(error) => failed.push((version, error)),
             }
         }
         // Copies of one object share a blob, which the first of them was refilling.
         for version in busy {
             match self.persevere(|| self.link.refill(version)).await? {
                 Ok(RefillOutcome::Refilled | RefillOutcome::Needless) => count_refilled(pass),
-                Ok(RefillOutcome::Busy) => failed.push((version, Failure::Contended.to_string())),
-                Err(error) => failed.push((version, error.to_string())),
+                Ok(RefillOutcome::Busy) => failed.push((version, Failure::Contended.into())),
+                Err(error) => failed.push((version, error)),
             }
         }
         // A repeated page meets the failures again, so only a whole one counts them.
-        for (version, cause) in failed {
+        for (version, error) in failed {
             pass.unavailable += 1;
+            pass.undecided += u64::from(!matches!(error, SendError::Impossible(_)));
             pass.remaining = pass.remaining.saturating_sub(1);
-            pass.reasons.note(&cause, &version.key, &version.name.to_string());
+            pass.reasons.note(&error.to_string(), &version.key, &version.name.to_string());
         }
         Ok(())
     }

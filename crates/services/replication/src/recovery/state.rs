@@ -35,7 +35,9 @@ pub struct RefillPass {
     pub offline: u64,
     /// Those that the target could not supply.
     pub unavailable: u64,
-    /// The causes of that.
+    /// Those of them that it may have all the same, because the attempt has failed.
+    pub undecided: u64,
+    /// The causes of all.
     pub reasons: FailureReasons,
     /// The reason why it makes no progress now.
     pub error: Option<String>,

@@ -26,6 +26,9 @@ use crate::handle::SourceProof;
 pub(crate) use server::{ServerStore, read_versioning};
 pub(crate) use stored::{KMS_KEY_METADATA, StoredHeaders};
 
+/// Bodies that a link streams at once.
+pub(crate) const STREAMS_MAX: usize = 4;
+
 /// One copy at the target.
 #[derive(Clone, Copy)]
 pub(crate) struct CopyPlace<'a> {

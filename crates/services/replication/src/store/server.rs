@@ -23,7 +23,6 @@ use super::{
     VersionWrite, wire,
 };
 use crate::fault::SendError;
-use crate::link::STREAMS_MAX;
 use crate::target::{ReplicationTarget, TargetKind};
 
 pub(crate) struct ServerStore {
@@ -64,7 +63,7 @@ impl ServerStore {
         target: &ReplicationTarget,
         limit: Option<Arc<BandwidthLimit>>,
     ) -> Self {
-        let uploader = Uploader::new(STREAMS_MAX, limit);
+        let uploader = Uploader::new(super::STREAMS_MAX, limit);
         Self { client, kind: target.kind, uploader, origin: target.bucket_id }
     }
 

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use bytes::Bytes;
+use futures::{StreamExt as _, stream};
 use http::{HeaderMap, HeaderName, StatusCode};
 use object_records::object::Object;
 use objects::{ObjectLock, RetentionMode, Tags};
@@ -25,7 +27,7 @@ pub(super) enum Quirk {
     IgnoresLocks,
     /// It accepts tags, and keeps the former ones.
     IgnoresTags,
-    /// Its versioning was suspended, but it still reports it as enabled.
+    /// Its versioning excludes the keys of the test.
     GivesNoIds,
     DropsMetadata,
     /// It denies the reads of objects.
@@ -120,6 +122,15 @@ impl TargetStore for MemoryTarget {
         Ok(described.map_or(HeadAnswer::Absent(None), HeadAnswer::Object))
     }
 
+    /// The tests write each key as its bytes.
+    async fn read(&self, place: CopyPlace<'_>, span: ReadSpan) -> Result<Download, S3Error> {
+        let mut bytes = Bytes::from(place.key.to_owned());
+        if let ReadSpan::Range(range) = span {
+            bytes = bytes.slice(range.start as usize..range.end as usize);
+        }
+        Ok(Download { len: Some(bytes.len() as u64), bytes: stream::iter([Ok(bytes)]).boxed() })
+    }
+
     async fn tags(&self, place: CopyPlace<'_>) -> Result<Tags, S3Error> {
         self.copy(place.key).map(|copy| copy.tags).ok_or_else(denied)
     }
@@ -188,10 +199,6 @@ impl TargetStore for MemoryTarget {
 
     async fn list(&self, _: &VersionQuery) -> Result<RemotePage, S3Error> {
         Ok(RemotePage { versions: Vec::new(), next: None })
-    }
-
-    async fn read(&self, _: CopyPlace<'_>, _: ReadSpan) -> Result<Download, S3Error> {
-        Err(denied())
     }
 
     async fn refill(

@@ -7,7 +7,7 @@ use erasure::Geometry;
 use feed::Feed;
 use lifecycle::{CurrentExpiration, LifecycleRule, LifecycleRules, RuleTiming};
 use object_records::change::EVENT_CONSUMERS;
-use object_records::{Home, object};
+use object_records::{Home, Record as _, object};
 use objects::*;
 use runtime::Clock as _;
 use standby::{PartMode, SitePart as _};
@@ -17,6 +17,7 @@ use tenancy::site::SiteRole;
 use types::{BucketId, StorageClass};
 
 use super::line::Weather;
+use super::losses::wipe;
 use super::pair::Pair;
 use super::site::{HOUR, INLINE, LARGE, SMALL, Site, TUNING, account, content, name, request};
 use crate::tuning::Tuning;
@@ -125,39 +126,25 @@ async fn a_removal_waits_for_an_earlier_transfer_and_other_writes_do_not() {
 
 #[tokio::test]
 async fn unreadable_versions_are_named_and_leave_the_standbys_copies() {
-    let mut pair = Pair::unpaired(0, TUNING).await;
-    let key_name = "books".parse().expect("a name");
-    for site in [&pair.primary, &pair.standby] {
-        site.engine.bucket_keys().create_named(account(), &key_name).await.expect("a key");
-    }
-    pair.pair().await;
+    let mut pair = Pair::new().await;
     pair.primary.create("photos", BucketSetup::default()).await;
-    let old = content(SMALL, 1);
+    let old = content(INLINE, 1);
     pair.primary.put("photos", "0", &old).await;
     pair.catch_up().await;
-    let named =
-        KmsOptions { key_id: "books".to_owned(), context: String::new(), has_bucket_key: false };
-    let options =
-        WriteOptions { encryption: EncryptionRequest::Named(named), ..Default::default() };
     // They are more than the window holds, and than the notes name.
-    for key in 0..20 {
-        pair.primary
-            .put_with("photos", &key.to_string(), &content(SMALL, 2), options.clone())
-            .await
-            .expect("a put");
-    }
+    let write_all = async |site: &Site| {
+        for key in 0..20 {
+            site.put("photos", &key.to_string(), &content(SMALL, 2)).await;
+        }
+    };
+    write_all(&pair.primary).await;
     pair.primary.put("photos", "readable", &old).await;
-    pair.primary
-        .engine
-        .bucket_keys()
-        .set_enabled(account(), &key_name, false)
-        .await
-        .expect("disabled");
+    wipe(&pair.primary, 3).await;
     // The count stays while comparisons find them again, and while new leaders continue those.
     for look in 1..=60 {
         let missing = pair.send_all().await.missing;
         assert!(
-            matches!(&missing[..], [it] if it.count == Some(20) && it.cause.contains("disabled")),
+            matches!(&missing[..], [it] if it.count == Some(20) && it.cause.contains("damaged")),
             "{missing:?}"
         );
         assert_eq!(
@@ -168,12 +155,7 @@ async fn unreadable_versions_are_named_and_leave_the_standbys_copies() {
             pair.primary.change_leader();
         }
     }
-    pair.primary
-        .engine
-        .bucket_keys()
-        .set_enabled(account(), &key_name, true)
-        .await
-        .expect("enabled");
+    write_all(&pair.primary).await;
     pair.catch_up_and_compare().await;
 }
 
@@ -206,7 +188,9 @@ async fn the_standbys_defaults_and_quotas_neither_alter_nor_refuse_a_copy() {
     let class = StorageClass::new("MIRRORED").expect("a name");
     let geometry = Geometry::new(1, 2).expect("a geometry");
     primary.engine.set_storage_class(&class, geometry, None).await.expect("a class");
-    primary.engine.init_default_encryption(false).await.expect("the switch");
+    for site in [primary, &pair.standby] {
+        site.engine.init_default_encryption(false).await.expect("the switch");
+    }
     primary.create("photos", BucketSetup { has_lock: true, ..BucketSetup::default() }).await;
     primary.engine.set_bucket_class(&name("photos"), &class).await.expect("a default");
     primary.put("photos", "small", &content(SMALL, 1)).await;
@@ -441,29 +425,27 @@ async fn the_daily_comparison_brings_a_change_that_no_entry_names() {
     let mut pair = Pair::unpaired(0, Tuning { comparison_pause: 24 * HOUR, ..TUNING }).await;
     pair.pair().await;
     let primary = &pair.primary;
-    primary.engine.init_default_encryption(false).await.expect("the switch");
     primary.create("photos", BucketSetup::default()).await;
-    for len in [INLINE, SMALL, LARGE] {
-        primary.put("photos", &len.to_string(), &content(len, 1)).await;
-    }
+    primary.put("photos", "key", &content(SMALL, 1)).await;
     pair.catch_up().await;
-    primary
-        .write_record(kv::control::ENCRYPTION.key(&[]).expect("a key"), r#"{"v":1,"is_on":true}"#)
-        .await;
-    pair.clock.advance(Duration::from_secs(3));
-    primary.engine.start_sealing().await.expect("a scan");
-    primary.work(&["seal"]).await;
+    let bucket = primary.on::<GetObject>("photos", "key").await.resource().bucket.id;
+    let key = object::key(Home::of(bucket), "key");
+    let found = primary.kv.get(&key).await.expect("a read").expect("a record");
+    let mut record = object::Object::decode(&found.value).expect("an object");
+    record.tags.insert("written".to_owned(), "past the feed".to_owned());
+    primary.write_record(key, record.encode()).await;
     pair.catch_up().await;
     assert_ne!(primary.view_versions("photos").await, pair.standby.view_versions("photos").await);
 
     pair.clock.advance(25 * HOUR);
-    let pieces = calls(&pair, wire::JOIN);
-    pair.send_until(|_| calls(&pair, wire::JOIN) > pieces).await;
+    let began = pair.clock.monotonic();
     while primary.view().await != pair.standby.view().await {
+        assert!(pair.clock.monotonic() < began + Duration::from_secs(60), "no comparison");
         pair.step().await.expect("a step");
         pair.clock.sleep(Duration::from_millis(1)).await;
         assert!(calls(&pair, wire::APPLY) < 50);
     }
-    assert_eq!(pair.kept().await, []);
-    assert_eq!(pair.standby.collect_and_check().await.blobs, 2);
+    // No change of the primary explains the difference, so the standby keeps what it had.
+    assert_eq!(pair.only_kept().await.cause, standby::KeptCause::Unsent);
+    assert_eq!(pair.standby.collect_and_check().await.blobs, 1);
 }

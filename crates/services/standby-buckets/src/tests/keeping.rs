@@ -37,7 +37,7 @@ async fn a_bucket_without_versioning_does_not_grow() {
     pair.catch_up_and_compare().await;
     pair.expire_after(11 * HOUR).await;
     assert_eq!(pair.standby.collect_and_check().await.blobs, 3);
-    assert_eq!(pair.kept().await, []);
+    assert_eq!(pair.only_kept().await.cause, KeptCause::Removed);
     assert_eq!(pair.standby.engine.bucket_usages(None).await.expect("the usage").len(), 1);
     pair.expire_after(14 * HOUR).await;
     let counts = pair.standby.collect_and_check().await;
@@ -140,7 +140,8 @@ async fn no_removal_and_no_discard_overrides_a_retention() {
     primary.remove("ledger", "retained", retained).await.expect("a bypass");
     pair.catch_up_and_compare().await;
 
-    let kept = pair.only_kept().await;
+    let kept = pair.kept().await.into_iter().find(|kept| kept.cause == KeptCause::Unsent);
+    let kept = kept.expect("the retained version");
     assert_eq!(pair.standby.part.discard(&kept).await.expect_err("a lock").kind, ErrorKind::Denied);
     pair.expire_after(48 * HOUR).await;
     assert_eq!(pair.standby.collect_and_check().await.blobs, 1);

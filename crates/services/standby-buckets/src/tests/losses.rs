@@ -135,7 +135,9 @@ async fn the_losses_are_unknown_while_too_many_drives_are_offline() {
     let drives = pair.standby.drives.clone();
     let detached = [1, 2].map(DriveId::new).map(|id| (id, drives.detach(id).expect("a drive")));
     let [missing] = obstacles(&mut pair).await.try_into().expect("one shortfall");
-    assert!(missing.cause.contains("unknown"), "{missing:?}");
+    assert!(missing.cause.contains("offline"), "{missing:?}");
+    let verdict = pair.send_all().await.verdict.expect("a verdict");
+    assert_eq!(verdict.state(), copy_verdict::CopyState::Unknown);
     let [(id, store), _] = detached;
     drives.attach(id, store);
     pair.catch_up().await;

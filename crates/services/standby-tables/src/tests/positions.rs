@@ -152,4 +152,9 @@ async fn a_stream_is_named_only_if_a_copy_has_passed_over_its_records() {
     pair.fail_over().await;
     pair.settle().await;
     assert_eq!(left_behind(&pair.primary).await, ["older stream records"]);
+    pair.switch_over().await;
+    let waiting = pair.standby.part.waiting_at_standby().await.expect("counted");
+    assert_eq!(Vec::from_iter(waiting.iter().map(|it| &it.what)), ["older stream records"]);
+    pair.switch_over().await;
+    assert_eq!(left_behind(&pair.primary).await, ["older stream records"]);
 }

@@ -221,6 +221,8 @@ async fn a_promotion_during_a_copy_finds_the_former_tables() {
         pair.primary.put("music", large).await;
     }
     pair.primary.trim(1).await;
+    // One step begins the copy, and the next notes that.
+    pair.step().await;
     pair.step().await;
     let copying = pair.step().await.and_then(|progress| progress.copying).expect("a copy");
     assert!(copying.done > 0);

@@ -40,6 +40,9 @@ use crate::{
 /// Exporting or importing the item with this id panics.
 pub(super) const POISON: &str = "poison";
 pub(super) const SESSION_MS: u64 = 900_000;
+pub(super) const DRIVE: DriveId = DriveId::new(1);
+pub(super) const DRIVE_BYTES: u64 = 1 << 30;
+const NODE: NodeId = NodeId::new(1);
 const REGION: &str = "us-east-1";
 
 /// Its wall time moves only when a test sets it. Sleeps are real.
@@ -95,6 +98,8 @@ pub(super) struct TestBed {
     pub(super) jobs: Jobs,
     pub(super) clock: Arc<TestClock>,
     pub(super) commits_left: Arc<CommitsLeft>,
+    pub(super) disk: Arc<SimDisk>,
+    pub(super) drive: Arc<net::LocalTransport>,
     /// Makes all requests.
     pub(super) caller: Principal,
 }
@@ -138,32 +143,37 @@ fn read_item(line: &[u8]) -> Result<Item, String> {
     Ok(item(id))
 }
 
-#[runtime::boxed]
-async fn start_objects(kv: Arc<dyn Kv>, runtime: Runtime) -> objects::Engine {
-    let drive = DriveId::new(1);
-    let node = NodeId::new(1);
-    let capacity_bytes = 1 << 30;
-    let disk = Arc::new(SimDisk::new(capacity_bytes, 1));
+fn open_drive(disk: Arc<SimDisk>, runtime: Runtime, min_free_bytes: u64) -> net::LocalTransport {
     let dir = Path::new("/drive");
+    let cluster = "c".repeat(32);
     let identity =
-        Identity { v: DRIVE_VERSION, cluster: "c".repeat(32), drive, node, created_at_ms: 0 };
+        Identity { v: DRIVE_VERSION, cluster, drive: DRIVE, node: NODE, created_at_ms: 0 };
     Store::format(disk.clone(), dir, &identity).unwrap();
     let options =
-        StoreOptions { min_free_bytes: 0, segment_bytes: 64 << 10, ..StoreOptions::default() };
-    let store = Store::open(disk, runtime.clone(), dir, options).unwrap();
+        StoreOptions { min_free_bytes, segment_bytes: 64 << 10, ..StoreOptions::default() };
+    let store = Store::open(disk, runtime, dir, options).unwrap();
+    net::LocalTransport::new(HashMap::from([(DRIVE, store)]))
+}
+
+#[runtime::boxed]
+async fn start_objects(
+    kv: Arc<dyn Kv>,
+    runtime: Runtime,
+    carrier: Arc<net::LocalTransport>,
+) -> objects::Engine {
     let mut layout = Layout { groups: 64, ..Layout::empty() };
     layout.drives.push(Drive {
-        id: drive,
-        node,
+        id: DRIVE,
+        node: NODE,
         zone: String::new(),
         tier: DriveTier::Hot,
-        capacity_bytes,
+        capacity_bytes: DRIVE_BYTES,
         state: DriveRole::Active,
         path_hint: String::new(),
     });
     let config = objects::EngineConfig {
         kv,
-        carrier: Arc::new(net::LocalTransport::new(HashMap::from([(drive, store)]))),
+        carrier,
         layout,
         geometry: erasure::Geometry::default_for(1),
         throttle: Arc::new(Throttle::new(runtime.clock.clone(), 1.0)),
@@ -180,6 +190,10 @@ async fn start_objects(kv: Arc<dyn Kv>, runtime: Runtime) -> objects::Engine {
 
 impl TestBed {
     pub(super) async fn new() -> Self {
+        Self::keeping_free(0).await
+    }
+
+    pub(super) async fn keeping_free(min_free_bytes: u64) -> Self {
         let now_ms = AtomicU64::new(1_800_000_000_000);
         let clock = Arc::new(TestClock {
             now_ms,
@@ -207,7 +221,9 @@ impl TestBed {
             writer: writer.clone(),
             keychain,
         });
-        let objects = start_objects(kv.clone(), runtime.clone()).await;
+        let disk = Arc::new(SimDisk::new(DRIVE_BYTES, 1));
+        let drive = Arc::new(open_drive(disk.clone(), runtime.clone(), min_free_bytes));
+        let objects = start_objects(kv.clone(), runtime.clone(), drive.clone()).await;
         let gate = Gate::new(kv.clone()).in_region(REGION);
         let caller = root();
         let context = RequestContext::at(clock.now());
@@ -226,7 +242,7 @@ impl TestBed {
             write_item,
             read_item,
         };
-        Self { backups: TableBackups::new(config), jobs, clock, commits_left, caller }
+        Self { backups: TableBackups::new(config), jobs, clock, commits_left, disk, drive, caller }
     }
 
     fn context(&self) -> RequestContext {

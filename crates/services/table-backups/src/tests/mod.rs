@@ -2,6 +2,7 @@
 
 mod bed;
 mod kept;
+mod losses;
 mod lost_spans;
 
 use std::sync::atomic::Ordering;

@@ -3,6 +3,7 @@
 mod directory;
 mod drives;
 mod encrypted;
+mod refusals;
 mod source;
 
 use std::sync::Arc;

@@ -24,7 +24,7 @@ use tenancy::Gate;
 use types::UnixMillis;
 
 use super::backup::BackupFile;
-use super::finish::{DoubtfulVersions, unfetched_versions};
+use super::finish::{DoubtfulVersions, UNASKED_TARGET, unfetched_versions};
 use super::keyring::Keyrings;
 use super::lost::{MissingVersion, OnMissing};
 use super::old_drives::OldDrives;
@@ -264,8 +264,13 @@ impl Drill<'_> {
             outbound: self.outbound.clone(),
         };
         let mut targets = Vec::new();
-        for link in replication.links().await?.iter().filter(|link| link.progress.is_some()) {
+        for link in &replication.links().await? {
             let title = format!("bucket {}, target {}", link.target.bucket, link.target.name);
+            if link.progress.is_none() {
+                let is_reported = self.doubtful == DoubtfulVersions::Report;
+                report.obstacles.extend(is_reported.then(|| format!("{title}: {UNASKED_TARGET}")));
+                continue;
+            }
             progress(&format!("{title}: looking for versions from after the backup"));
             let opened = async {
                 let rehearsal = replication.rehearse(link, self.depth).await?;

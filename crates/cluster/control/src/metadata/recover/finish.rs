@@ -29,6 +29,10 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// How long it waits for the other site of a pair to send another lost version. A primary searches every 30 s.
 const PAIR_PATIENCE: Duration = Duration::from_secs(45);
 
+/// The rule may have been enabled after the backup.
+pub(super) const UNASKED_TARGET: &str = "not asked, because no enabled rule names it. Enable its rule, or do without its versions \
+                                         and give --skip-doubtful";
+
 /// Describes a cluster that was restored or recovered.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct GetRecovery;
@@ -256,9 +260,11 @@ async fn fetch_from_targets(
     let mut started = Vec::new();
     for link in ask(place, &ListLinks, progress).await? {
         if link.state == "unused" {
-            recovered
-                .links
-                .push(format!("{}: not asked, because no enabled rule names it", title(&link)));
+            match doubtful {
+                DoubtfulVersions::Report => &mut recovered.obstacles,
+                DoubtfulVersions::Skip => &mut recovered.links,
+            }
+            .push(format!("{}: {UNASKED_TARGET}", title(&link)));
             continue;
         }
         let request = FetchLink { bucket: link.bucket.clone(), name: Some(link.name.clone()) };
@@ -290,7 +296,16 @@ async fn fetch_from_targets(
         if link.is_recovering() {
             let why = link.recovery_error().unwrap_or("it makes no progress");
             recovered.obstacles.push(format!("{} is not finished: {why}", title(link)));
-        } else if let Some(check) = &link.check {
+            continue;
+        }
+        if let Some(refill) = link.refill.as_ref().filter(|refill| refill.undecided > 0) {
+            recovered.obstacles.push(format!(
+                "{} has failed to supply {} that it may have: see its health",
+                title(link),
+                counted(refill.undecided, "version", "versions")
+            ));
+        }
+        if let Some(check) = &link.check {
             let unfetched = unfetched_versions(check, doubtful);
             recovered.obstacles.extend(unfetched.iter().map(|it| format!("{}: {it}", title(link))));
         }
@@ -314,9 +329,10 @@ pub(super) fn unfetched_versions(
     }
     if check.too_old > 0 && doubtful == DoubtfulVersions::Report {
         left.push(format!(
-            "only the target has {}, which this site may have deleted, or never had. Copy what you need with \
+            "only the target has {}, which this site may have deleted, or never had: {}. Copy what you need with \
              `undercroft mirror`, and give --skip-doubtful",
-            versions(check.too_old)
+            versions(check.too_old),
+            check.reasons.join("; ")
         ));
     }
     left

@@ -231,3 +231,31 @@ async fn an_imported_version_refuses_the_removal_that_it_undid_and_takes_a_later
     }
     site.world.check().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_version_that_only_a_snapshot_keeps_is_revived_only_with_the_same_content() {
+    let site = RuledWorld::new().await;
+    site.receive().await;
+    let engine = &site.world.engine;
+    let bucket = site.world.on_bucket::<tenancy::action::ListBucket>("first").await.resource().id;
+    let mut cursor = Some(Vec::new());
+    while let Some(from) = cursor {
+        cursor = engine.recount_step(bucket, &from).await.expect("counted").next;
+    }
+    let source = site.object(1);
+    site.deliver("key", source).await;
+    engine.create_snapshot(site.world.on_bucket("first").await, "taken").await.expect("taken");
+    site.remove("key", source).await.expect("a removal");
+
+    let revived = ReplicaSource { revives: true, ..source };
+    let mut other = request(b"other");
+    other.options.replica = Some(Box::new(ReplicaSource { etag: site.object(5).etag, ..revived }));
+    let refused = site.world.try_put("key", other).await;
+    assert!(matches!(refused, Err(PutError::Failure(Failure::Replica(ReplicaError::InSnapshot)))));
+    assert!(site.deliver("key", revived).await);
+
+    let in_snapshot = ReadProof::in_snapshot(site.world.on("key").await, "taken");
+    assert!(engine.get_object(in_snapshot, GetRequest::default()).await.is_ok());
+    engine.delete_snapshot(site.world.on_bucket("first").await, "taken").await.expect("deleted");
+    assert_eq!(site.world.get("key").await, Some(vec![0]));
+}

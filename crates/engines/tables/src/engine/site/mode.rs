@@ -91,11 +91,16 @@ impl SiteTables {
         match mode {
             TableMode::Frozen => {}
             TableMode::Following => {
+                if let Some(log) = state.log.filter(|_| state.replica.is_none()) {
+                    let now = self.kv().revision().await?;
+                    next.unshared_through = log.standby.copied_through.map(|it| it.min(now));
+                }
                 next.replica.get_or_insert_default();
             }
             TableMode::Alone => {
                 next.drops_unfinished |= next.replica.take().is_some();
                 next.log = None;
+                next.unshared_through = None;
             }
             TableMode::Leading => {
                 let replica = next.replica.take();
@@ -106,7 +111,8 @@ impl SiteTables {
                     let start = self.kv().revision().await?;
                     let base = replica.as_ref().and_then(|replica| replica.position);
                     let order = replica.map(|replica| replica.order).unwrap_or_default();
-                    let standby = StandbyTables { order, copied_through: None };
+                    let standby =
+                        StandbyTables { order, copied_through: next.unshared_through.take() };
                     next.log =
                         Some(OwnLog { id, start, floor: start, base, confirmed: None, standby });
                 }

@@ -10,7 +10,7 @@ use super::stored::StoredTable;
 use crate::error::{Failure, SiteError};
 use crate::schema::change::TRIMMED;
 use crate::schema::place::{changes, place_of_change};
-use crate::schema::site::{OwnLog, SiteMark, StandbyTables, TableMode};
+use crate::schema::site::{OrderSharing, OwnLog, SiteMark, SiteState, StandbyTables, TableMode};
 use crate::schema::table::Table;
 
 /// What a change of roles would cost the readers of tables.
@@ -18,7 +18,7 @@ use crate::schema::table::Table;
 pub struct LostPositions {
     /// The number of tables that the standby scans in another order.
     pub scans: u64,
-    /// The tables whose streams have records that the standby lacks.
+    /// The tables whose streams have records that the other site lacks.
     pub streams: Vec<TableRef>,
 }
 
@@ -47,14 +47,22 @@ impl SiteTables {
         }
     }
 
-    /// Reads the records of all tables, unless the standby has all positions.
+    /// Reads the records of all tables, unless the other site has all positions. A standby names only its streams.
     ///
     /// # Errors
     /// [`Failure`].
     #[runtime::boxed]
     pub async fn lost_positions(&self) -> Result<LostPositions, Failure> {
         let mut lost = LostPositions::default();
-        let Some(OwnLog { standby, .. }) = self.own_log().await? else { return Ok(lost) };
+        let Some((state, _)) = SiteState::read(self.kv()).await? else { return Ok(lost) };
+        let standby = match (state.replica, state.log) {
+            (Some(_), _) => StandbyTables {
+                order: OrderSharing::Shared,
+                copied_through: state.unshared_through,
+            },
+            (None, Some(log)) => log.standby,
+            (None, None) => return Ok(lost),
+        };
         if !standby.order.is_separate() && standby.copied_through.is_none() {
             return Ok(lost);
         }

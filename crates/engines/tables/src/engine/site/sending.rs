@@ -130,7 +130,7 @@ impl SiteTables {
             serde_json::from_slice(&entry.payload).map_err(|_| Failure::Damaged)?;
         let recorded = self.inner().config.keychain.recorded(entry.header.owner).await?;
         let keys = recorded.ok_or(Failure::NoKeys)?.keys;
-        // With a damaged key the table serves nobody. It must not hold up the others.
+        // With a damaged key the table serves no client. It must not hold up the others.
         let order = ScanOrder::of(&payload.table, &keys);
         let order = order.unwrap_or_else(|_| ScanOrder::own(payload.table.id, &keys));
         payload.order_key = Some(order.sent_key());

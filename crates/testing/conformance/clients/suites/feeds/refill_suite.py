@@ -205,8 +205,11 @@ class Restore(Sites):
         self.assertIn("replicate fetch", str(link["recovery_notes"]))
         self.assertEqual([key for key, *_ in versions(self.s3, BUCKET)], ["in/hidden"])
 
-        link = self.here.ask("replicate", "fetch", BUCKET)
-        self.assertEqual((link["check"]["fetched"], link["recovery_notes"]), (7, []))
+        # The other sender may have been a bucket of this site that the backup does not know.
+        self.assertEqual(self.here.run("replicate", "fetch", BUCKET).returncode, 1)
+        check = self.here.link(BUCKET)["check"]
+        self.assertEqual((check["fetched"], check["too_old"]), (7, 2))
+        self.assertIn("sent by another bucket (2)", check["reasons"][0])
         self.assertEqual(versions(self.s3, BUCKET), listed)
         self.assertEqual(self.descriptions(), before)
         self.assertEqual(self.unreadable(), [])

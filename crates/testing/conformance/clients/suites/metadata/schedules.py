@@ -1,16 +1,21 @@
 """The default backups on the drives, and those that go to another Undercroft or to MinIO."""
 
 import contextlib
+import http.client
+import http.server
 import json
+import os
 import re
 import shutil
 import subprocess
 import tempfile
+import threading
 import unittest
 import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 from harness.cases import main
 from harness.common import ROOT, data
@@ -42,12 +47,12 @@ class Machine:
         return [f"--data={drive}" for drive in self.drives]
 
     @contextlib.contextmanager
-    def serving(self, *flags: str) -> Iterator[None]:
+    def serving(self, *flags: str, **variables: str) -> Iterator[None]:
         faces = [f"--{face}-listen=127.0.0.1:{port}" for face, port in zip(["s3", "tables", "admin"], self.ports)]
         words = [*self.place(), *faces, self.keyring, "--console-listen=off", "--keep-free=0", *flags]
         root = {"UNDERCROFT_ACCESS_KEY_ID": ROOT.key_id, "UNDERCROFT_SECRET_ACCESS_KEY": ROOT.secret}
         log = self.folder / "log"
-        with running(BINARY, "serve", *words, log=str(log), **root):
+        with running(BINARY, "serve", *words, log=str(log), **root, **variables):
             wait_for(self.store.is_ready, log.read_text)
             yield
 
@@ -79,6 +84,56 @@ class Machine:
 
     def lose_metadata(self) -> None:
         shutil.rmtree(self.drives[0] / "meta/kv")
+
+
+class UnsteadyGateway(http.server.ThreadingHTTPServer):
+    """Stands before a store. It gives out that store's key as STS does, throttles one part, and loses one reply."""
+
+    def __init__(self, store: Store) -> None:
+        super().__init__(("127.0.0.1", 0), GatewayHandler)
+        self.store = store
+        self.url = f"http://127.0.0.1:{self.server_port}"
+        self.accidents = {"PUT partNumber=2", "POST uploadId="}
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def strikes(self, accident: str, method: str, path: str) -> bool:
+        is_due = accident in self.accidents and accident.startswith(method) and accident.split()[1] in path
+        self.accidents -= {accident} if is_due else set()
+        return is_due
+
+
+class GatewayHandler(http.server.BaseHTTPRequestHandler):
+    server: UnsteadyGateway
+
+    def log_message(self, *_: Any) -> None:
+        pass
+
+    def reply(self, status: int, body: bytes, headers: dict[str, str]) -> None:
+        self.send_response_only(status)
+        for name, value in ({"content-length": str(len(body))} | headers).items():
+            self.send_header(name, value)
+        self.end_headers()
+        self.wfile.write(body)
+
+    def forward(self) -> None:
+        body = self.rfile.read(int(self.headers.get("content-length", 0)))
+        if b"WebIdentityToken=the-token" in body:
+            root = self.server.store.root
+            key = f"<AccessKeyId>{root.key_id}</AccessKeyId><SecretAccessKey>{root.secret}</SecretAccessKey>"
+            rest = "<SessionToken></SessionToken><Expiration>2099-01-01T00:00:00Z</Expiration>"
+            result = f"<AssumeRoleWithWebIdentityResult><Credentials>{key}{rest}</Credentials></AssumeRoleWithWebIdentityResult>"
+            return self.reply(200, f"<AssumeRoleWithWebIdentityResponse>{result}</AssumeRoleWithWebIdentityResponse>".encode(), {})
+        if self.server.strikes("PUT partNumber=2", self.command, self.path):
+            return self.reply(503, b"<Error><Code>SlowDown</Code></Error>", {"retry-after": "1"})
+        with contextlib.closing(http.client.HTTPConnection(self.server.store.url.removeprefix("http://"))) as store:
+            store.request(self.command, self.path, body, dict(self.headers))
+            answer = store.getresponse()
+            headers = {name.lower(): value for name, value in answer.getheaders() if name.lower() != "transfer-encoding"}
+            if not self.server.strikes("POST uploadId=", self.command, self.path):
+                self.reply(answer.status, answer.read(), headers | {"connection": "close"})
+        return None
+
+    do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = forward
 
 
 def files_on(drive: Path) -> list[Path]:
@@ -133,6 +188,36 @@ class Buckets(unittest.TestCase):
         root = Identity(MINIO_ROOT.key_id, MINIO_ROOT.secret, "eu-west-3")
         with minio(tempfile.mkdtemp(dir="."), root, MINIO_SITE_REGION=root.region) as target:
             self.back_up_and_restore(target)
+
+    def test_a_web_identity_and_an_unsteady_minio(self) -> None:
+        machine = Machine("a")
+        with machine.serving():
+            self.fill_table(machine)
+        # These would override the profile's endpoint.
+        self.enterContext(mock.patch.dict(os.environ))
+        for name in [name for name in os.environ if name.startswith("AWS_ENDPOINT_URL")]:
+            del os.environ[name]
+        token = machine.folder / "token"
+        token.write_text("the-token")
+        config = machine.folder / "config"
+        with minio(tempfile.mkdtemp(dir=".")) as target, UnsteadyGateway(target) as gateway:
+            target.s3.create_bucket(Bucket="safe")
+            config.write_text(f"[default]\nendpoint_url = {gateway.url}\n")
+            identity = {
+                "HOME": str(machine.folder),
+                "AWS_CONFIG_FILE": "~/config",
+                "AWS_ACCESS_KEY_ID": "",
+                "AWS_ROLE_ARN": "arn:aws:iam::111122223333:role/backup",
+                "AWS_WEB_IDENTITY_TOKEN_FILE": str(token),
+                # A request that ignores the profile's endpoint ends at a closed port.
+                "HTTPS_PROXY": "http://127.0.0.1:1",
+            }
+            with machine.serving(f"--backup-to={gateway.url}/safe", "--allow-outbound=127.0.0.1", **identity):
+                wait_for(lambda: machine.backups()["last_file"], machine.health)
+            self.assertEqual(gateway.accidents, set())
+            [backup] = target.s3.list_objects_v2(Bucket="safe")["Contents"]
+            self.assertIn("-000001-", backup["Key"])
+            gateway.shutdown()
 
     def back_up_and_restore(self, target: Store) -> None:
         machine = Machine("a")
