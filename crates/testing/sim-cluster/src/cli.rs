@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::{Args, Parser};
 
-use crate::play::{self, TimedCommand};
+use crate::play::{self, Story, TimedCommand};
 use crate::search::SeedSearch;
 
 /// Plays simulated clusters, and prints the seeds that break a promise.
@@ -19,6 +19,9 @@ struct SimulatorFlags {
     /// Play these seeds, each in a process of its own.
     #[arg(long, value_name = "FIRST..END", value_parser = range)]
     seeds: Option<Range<u64>>,
+    /// Play two sites, of which one is the standby or the replication target of the other.
+    #[arg(long)]
+    pair: bool,
     /// Seeds to play at once.
     #[arg(long, default_value_t = 1)]
     jobs: usize,
@@ -93,9 +96,11 @@ pub fn main() -> ExitCode {
         eprintln!("{} does not exist: build it with `make run`, or name another", path.display());
         return ExitCode::FAILURE;
     }
+    let story = if flags.pair { Story::Pair } else { Story::Cluster };
     let has_passed = match flags.seed {
         None => {
             let search = SeedSearch {
+                story,
                 programs,
                 jobs: flags.jobs,
                 failures_max: flags.stop_after,
@@ -109,7 +114,7 @@ pub fn main() -> ExitCode {
                 (false, false) => play::PrintLevel::Timeline,
                 (_, true) => play::PrintLevel::Logs,
             };
-            let outcome = match play::run(seed, programs, flags.at, detail) {
+            let outcome = match play::run(seed, story, programs, flags.at, detail) {
                 Ok(outcome) => outcome,
                 Err(error) => {
                     eprintln!("This machine cannot run the simulator: {error}");

@@ -75,6 +75,29 @@ impl ClusterPlan {
         }
     }
 
+    /// One site of two. It is small, because what matters happens between them.
+    pub(crate) fn draw_site(dice: &Dice) -> Self {
+        let is_alone = dice.happens(0.75);
+        let latency = dice.scale(Duration::from_micros(30)..=Duration::from_millis(2));
+        Self {
+            drives: if is_alone { vec![dice.one_of(&[1, 1, 3])] } else { vec![1; 3] },
+            zones: 0,
+            transport: (!is_alone).then_some("grpc"),
+            geometry: None,
+            starts_on_former_release: dice.happens(0.15),
+            has_own_meta: dice.happens(0.8),
+            is_versioned: dice.happens(0.4),
+            has_small_limits: dice.happens(0.6),
+            has_late_calls: false,
+            cores: dice.one_of(&[1, 2]),
+            line: NetworkLine { latency, ..NetworkLine::LOCAL },
+            settings: draw_settings(dice),
+            backup_interval: None,
+            stormy_time: Duration::from_secs(dice.one_of(&[0, 40, 80, 160])),
+            has_equal_drives: true,
+        }
+    }
+
     pub(crate) fn draw_disk(&self, dice: &Dice) -> DiskModel {
         let gigabytes = if self.has_equal_drives { 16 } else { dice.one_of(&[4, 8, 16, 100]) };
         DiskModel {

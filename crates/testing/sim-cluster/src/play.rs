@@ -15,7 +15,9 @@ use crate::cli::ProgramFiles;
 use crate::clients::{ClientState, Clients, LARGE_BYTES, Served};
 use crate::http::{Request, Slowness};
 use crate::operator::Operator;
-use crate::site::{CommandOutput, Server, Site, StopKind};
+use crate::pair::Pair;
+use crate::plan::ClusterPlan;
+use crate::site::{CommandOutput, Server, Site, SiteName, Stage};
 use crate::timeline::Timeline;
 use crate::weather::{Weather, listed};
 use crate::{Checked, Finding, plan, service};
@@ -34,6 +36,15 @@ pub(crate) enum PrintLevel {
     Nothing,
     Timeline,
     Logs,
+}
+
+/// What a seed plays.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Story {
+    /// One cluster.
+    Cluster,
+    /// Two sites.
+    Pair,
 }
 
 /// A command of the person who examines a seed.
@@ -59,6 +70,7 @@ pub(crate) struct RunOutcome {
 
 pub(crate) fn run(
     seed: u64,
+    story: Story,
     programs: ProgramFiles,
     commands: Vec<TimedCommand>,
     detail: PrintLevel,
@@ -66,23 +78,28 @@ pub(crate) fn run(
     let dice = Dice::new(seed);
     World::run(dice.split(), plan::draw_scheduling(&dice), async move |world: World| {
         let (sender, mut findings) = mpsc::unbounded();
-        let timeline = Timeline::new(world.clone(), detail);
-        let site = Site::new(world.clone(), seed, dice, timeline, programs, sender);
+        let timeline = Rc::new(Timeline::new(world.clone(), detail));
+        let stage =
+            Stage { world: world.clone(), timeline: timeline.clone(), programs, findings: sender };
+        let cast = Cast::new(story, stage, seed, dice);
+        let sites = cast.sites();
         let finding = futures::select_biased! {
             finding = findings.next() => finding,
-            verdict = play(&site).boxed_local().fuse() => verdict.err(),
-            never = run_in_time(&site, &commands).boxed_local().fuse() => never,
+            verdict = cast.play().boxed_local().fuse() => verdict.err(),
+            never = run_in_time(&sites, &commands).boxed_local().fuse() => never,
         };
         let seconds = world.now().as_secs();
         if finding.is_some() && detail >= PrintLevel::Timeline {
-            print_status(&site).await;
+            for site in &sites {
+                print_status(site, story).await;
+            }
         }
         RunOutcome {
             seed,
-            plan: site.plan.to_string(),
+            plan: Vec::from_iter(sites.iter().map(|site| site.plan.to_string())).join("; "),
             finding,
-            timeline: site.timeline.last_steps(),
-            rare_paths: site.timeline.counts(),
+            timeline: timeline.last_steps(),
+            rare_paths: timeline.counts(),
             seconds,
             system_calls: world.calls(),
             fingerprint: format!("{:016x}", world.fingerprint()),
@@ -90,14 +107,50 @@ pub(crate) fn run(
     })
 }
 
+/// The sites of a run.
+enum Cast {
+    Cluster(Rc<Site>),
+    Pair(Box<Pair>),
+}
+
+impl Cast {
+    fn new(story: Story, stage: Stage, seed: u64, dice: Dice) -> Self {
+        match story {
+            Story::Cluster => {
+                let name = SiteName { letter: 'm', network: 0 };
+                Self::Cluster(Site::new(stage, name, ClusterPlan::draw(seed, &dice), dice))
+            }
+            Story::Pair => Self::Pair(Box::new(Pair::new(&stage, dice))),
+        }
+    }
+
+    fn sites(&self) -> Vec<Rc<Site>> {
+        match self {
+            Self::Cluster(site) => vec![site.clone()],
+            Self::Pair(pair) => pair.sites(),
+        }
+    }
+
+    async fn play(&self) -> Checked {
+        match self {
+            Self::Cluster(site) => play(site).await,
+            Self::Pair(pair) => pair.play().await,
+        }
+    }
+}
+
 /// Shows what the operator would see at the failure.
-async fn print_status(site: &Site) {
+async fn print_status(site: &Site, story: Story) {
     for server in site.servers() {
         let health = server.ask(site, "/health").await;
         println!("{server} is {}: {} {}", health["status"], health["problems"], health["notes"]);
     }
     let server = site.running_server();
-    for line in ["status", "drive list", "meta status"] {
+    let lines = match story {
+        Story::Cluster => ["status", "drive list", "meta status"],
+        Story::Pair => ["site status", "site kept", "replicate list"],
+    };
+    for line in lines {
         print_command(site, &server, line).await;
     }
 }
@@ -108,10 +161,12 @@ async fn print_command(site: &Site, server: &Server, line: &str) {
 }
 
 /// Never returns.
-async fn run_in_time<T>(site: &Site, commands: &[TimedCommand]) -> T {
+async fn run_in_time<T>(sites: &[Rc<Site>], commands: &[TimedCommand]) -> T {
     let run = async |command: &TimedCommand| {
-        site.sleep(command.at).await;
-        join_all(site.servers().iter().map(|it| print_command(site, it, &command.line))).await;
+        sites[0].sleep(command.at).await;
+        for site in sites {
+            join_all(site.servers().iter().map(|it| print_command(site, it, &command.line))).await;
+        }
     };
     join_all(commands.iter().map(run)).await;
     std::future::pending().await
@@ -140,8 +195,10 @@ async fn suffer_and_recover(
     operator: &Operator<'_>,
     dice: Dice,
 ) -> Checked {
-    let winds =
-        join_all((0..dice.one_of(&[1, 1, 2, 3])).map(|_| weather.blow(clients, dice.split())));
+    let winds = join_all(
+        (0..dice.one_of(&[1, 1, 2, 3]))
+            .map(|_| weather.blow(async || clients.rush().await, dice.split())),
+    );
     let storm = async {
         site.sleep(site.plan.stormy_time).await;
         site.timeline.step("no more faults begin");
@@ -255,16 +312,6 @@ async fn heal(site: &Site, operator: &Operator<'_>) -> Checked {
     Ok(())
 }
 
-async fn restart_all(site: &Rc<Site>) {
-    site.timeline.step("all machines restart");
-    let restart = async |server: Rc<Server>| {
-        let outage = server.stop(site, StopKind::Terminate);
-        server.stopped(site).await;
-        server.end_outage(site, outage);
-    };
-    join_all(site.servers().into_iter().map(restart)).await;
-}
-
 /// Deletes all objects, often during the download of one, and looks at the disks.
 async fn collect(site: &Rc<Site>, clients: &Clients, operator: &Operator<'_>) -> Checked {
     const CHECK: &str = "the space of deleted objects returns";
@@ -312,7 +359,7 @@ async fn collect(site: &Rc<Site>, clients: &Clients, operator: &Operator<'_>) ->
 
     if site.had_rollback.get() {
         // The shards that a snapshot brought back stay while their writers run; see docs/operate/health.md.
-        restart_all(site).await;
+        site.restart_all().await;
         heal(site, operator).await?;
     }
     operator.remove_holds().await?;

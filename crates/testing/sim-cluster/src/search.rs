@@ -8,7 +8,7 @@ use std::process::Command;
 use std::sync::Mutex;
 
 use crate::cli::ProgramFiles;
-use crate::play::RunOutcome;
+use crate::play::{RunOutcome, Story};
 use crate::rare_paths::RARE_PATHS;
 
 /// A seed that takes more processor time has a loop that never waits.
@@ -25,6 +25,7 @@ struct SearchTally {
 }
 
 pub(crate) struct SeedSearch {
+    pub(crate) story: Story,
     pub(crate) programs: ProgramFiles,
     pub(crate) jobs: usize,
     pub(crate) failures_max: usize,
@@ -46,7 +47,7 @@ impl SeedSearch {
                 scope.spawn(|| {
                     while let Some(seed) = next() {
                         let outcome = self.play_apart(seed);
-                        lock().add(seed, outcome, &self.programs);
+                        lock().add(seed, outcome, &self.flags());
                     }
                 });
             }
@@ -56,10 +57,17 @@ impl SeedSearch {
         tally.failed == 0
     }
 
+    /// The flags that each seed needs.
+    fn flags(&self) -> Vec<String> {
+        let mut flags = self.programs.flags();
+        flags.extend((self.story == Story::Pair).then(|| "--pair".to_owned()));
+        flags
+    }
+
     fn play_apart(&self, seed: u64) -> Result<RunOutcome, String> {
         // This name works even if a build replaces the file during the search.
         let mut command = Command::new("/proc/self/exe");
-        command.args(["--json", "--seed", &seed.to_string()]).args(self.programs.flags());
+        command.args(["--json", "--seed", &seed.to_string()]).args(self.flags());
         command.args(self.log_dir.iter().map(|_| "--log"));
         limit_processor_time(&mut command);
         let output = command.output().map_err(|error| error.to_string())?;
@@ -95,7 +103,7 @@ fn limit_processor_time(command: &mut Command) {
 }
 
 impl SearchTally {
-    fn add(&mut self, seed: u64, outcome: Result<RunOutcome, String>, programs: &ProgramFiles) {
+    fn add(&mut self, seed: u64, outcome: Result<RunOutcome, String>, flags: &[String]) {
         self.played += 1;
         let failure = match outcome {
             Err(why) => Some(format!("seed {seed} fails: {why}")),
@@ -110,7 +118,7 @@ impl SearchTally {
         };
         if let Some(failure) = failure {
             self.failed += 1;
-            let flags = programs.flags().join(" ");
+            let flags = flags.join(" ");
             println!("{failure}\nTo repeat it: cargo sim --seed {seed} --log {flags}\n");
         }
         if self.played.is_multiple_of(20) {

@@ -3,7 +3,16 @@
 use crate::simulate;
 
 fn replay(seed: u64) {
-    let printed = simulate(&[format!("--seed={seed}")]);
+    replay_with(seed, &[]);
+}
+
+/// A seed of two sites.
+fn replay_pair(seed: u64) {
+    replay_with(seed, &["--pair".to_owned()]);
+}
+
+fn replay_with(seed: u64, flags: &[String]) {
+    let printed = simulate(&[&[format!("--seed={seed}")], flags].concat());
     assert!(printed.contains(&format!("seed {seed} passes")), "{printed}");
 }
 
@@ -235,4 +244,24 @@ fn health_names_a_machine_whose_server_has_joined_again_on_an_empty_disk() {
 #[test]
 fn the_mount_point_of_a_drive_that_leaves_during_the_start_does_not_become_the_drive() {
     replay(105432);
+}
+
+#[test]
+fn a_verdict_replaces_an_older_doubt_about_the_standby() {
+    replay_pair(4);
+}
+
+#[test]
+fn a_switchover_names_the_stream_records_of_a_copy_that_began_after_its_question() {
+    replay_pair(79);
+}
+
+#[test]
+fn a_second_recovery_fetches_the_versions_of_a_bucket_that_was_created_again() {
+    replay_pair(381);
+}
+
+#[test]
+fn a_recovery_gives_up_no_version_because_its_target_has_failed_to_answer() {
+    replay_pair(534);
 }

@@ -20,9 +20,18 @@ fn simulate(flags: &[String]) -> String {
     printed
 }
 
-fn play(seeds: Range<u64>, jobs: usize) {
+/// Plays `usual`, or `soak_count` random seeds in `make soak`.
+fn play(usual: Range<u64>, soak_count: u64, story: &[&str]) {
+    let mut seeds = usual;
+    let mut jobs = 1;
+    if soak::is_on() {
+        seeds = soak::seed()..soak::seed() + soak::rounds(0, soak_count);
+        jobs = std::thread::available_parallelism().map_or(1, usize::from);
+    }
     let count = seeds.end - seeds.start;
-    let printed = simulate(&[format!("--seeds={seeds:?}"), format!("--jobs={jobs}")]);
+    let mut flags = vec![format!("--seeds={seeds:?}"), format!("--jobs={jobs}")];
+    flags.extend(story.iter().map(|flag| (*flag).to_owned()));
+    let printed = simulate(&flags);
     assert!(printed.contains(&format!("\n{count} seeds with ")), "{printed}");
 }
 
@@ -35,11 +44,10 @@ fn a_seed_is_the_same_run_in_fresh_processes() {
 
 #[test]
 fn seeds_keep_all_promises() {
-    match soak::is_on() {
-        true => {
-            let jobs = std::thread::available_parallelism().map_or(1, usize::from);
-            play(soak::seed()..soak::seed() + soak::rounds(0, 2000), jobs);
-        }
-        false => play(4..9, 1),
-    }
+    play(4..9, 2000, &[]);
+}
+
+#[test]
+fn seeds_of_two_sites_keep_all_promises() {
+    play(1..7, 1000, &["--pair"]);
 }

@@ -187,6 +187,11 @@ impl World {
         self.kernel().network.set_line(LineRoute { from, to }, line);
     }
 
+    /// On all machines, later TCP connections to `entry` reach `exit`, as through a tunnel of SSH.
+    pub fn add_tunnel(&self, entry: SocketAddrV4, exit: SocketAddrV4) {
+        self.kernel().network.tunnels.insert(entry, exit);
+    }
+
     /// Opens a TCP connection from `machine` for a task.
     ///
     /// # Errors

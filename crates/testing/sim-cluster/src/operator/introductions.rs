@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::Operator;
-use crate::site::{Server, StopKind};
+use crate::site::Server;
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
@@ -31,8 +31,6 @@ impl Operator<'_> {
         site.timeline.step(format_args!("{server} knows no peer, and gets --peer={peer}"));
         site.timeline.count("a machine knows none of the others");
         server.introduced_peer.replace(Some(peer));
-        let outage = server.stop(site, StopKind::Terminate);
-        server.stopped(site).await;
-        server.end_outage(site, outage);
+        site.restart(server).await;
     }
 }

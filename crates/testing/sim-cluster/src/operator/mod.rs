@@ -17,7 +17,7 @@ use sim_linux::Dice;
 
 use crate::clients::Clients;
 use crate::http::Request;
-use crate::site::{CommandOutput, Drive, Server, Site};
+use crate::site::{CommandOutput, Drive, Server, Site, has_problem};
 use crate::weather::Weather;
 use crate::{Checked, Finding};
 
@@ -147,7 +147,7 @@ impl<'a> Operator<'a> {
 
     /// Does what the problems in a report of health ask for.
     pub(crate) async fn follow_advice(&self, health: &Value) -> Checked {
-        self.restart_after_failed_writes(health).await;
+        self.site.restart_after_failed_writes(health).await;
         if has_problem(health, "Add a drive to keep the parity") {
             self.add_drive().await?;
         }
@@ -190,7 +190,7 @@ impl<'a> Operator<'a> {
             }
             if self.weather.has_ended() && world.now() > began + Duration::from_secs(5) {
                 let health = self.site.running_server().ask(self.site, "/health").await;
-                self.restart_after_failed_writes(&health).await;
+                self.site.restart_after_failed_writes(&health).await;
             }
             let rotten = self.rotten_drive();
             // A drive that no longer opens can also hold up a drain, which needs its room.
@@ -261,12 +261,6 @@ impl<'a> Operator<'a> {
         })
         .await
     }
-}
-
-/// Whether a problem in a report of health has these words.
-fn has_problem(health: &Value, words: &str) -> bool {
-    let mut problems = health["problems"].as_array().into_iter().flatten();
-    problems.any(|problem| problem.as_str().is_some_and(|text| text.contains(words)))
 }
 
 /// By its id.

@@ -2,14 +2,12 @@
 
 use std::rc::Rc;
 
-use serde_json::Value;
-
 use super::snapshots::has_snapshots;
-use super::{Operator, Removal, has_problem};
+use super::{Operator, Removal};
 use crate::Checked;
 use crate::http::Request;
 use crate::service::NOTICE_TIME;
-use crate::site::{Drive, Outage, Server, StopKind};
+use crate::site::{Drive, Outage, Server, has_problem};
 
 impl Operator<'_> {
     /// Decides the fates of unplugged drives.
@@ -169,25 +167,6 @@ impl Operator<'_> {
         site.timeline.count("a machine returns");
         server.end_outage(site, outage);
         Ok(())
-    }
-
-    /// A drive or a single metadata store that has failed a write takes none until its server restarts.
-    pub(super) async fn restart_after_failed_writes(&self, health: &Value) {
-        let site = self.site;
-        let has_failed_store = has_problem(health, "until the process is started again");
-        let is_suspect = |drive: &Rc<Drive>| {
-            let nodes = health["nodes"].as_array().into_iter().flatten();
-            let mut entries = nodes.filter_map(|node| node["drives"].as_array()).flatten();
-            entries.any(|entry| entry["path"] == *drive.path && entry["state"] == "suspect")
-        };
-        for server in site.servers() {
-            if has_failed_store || server.drives().iter().any(is_suspect) {
-                site.timeline.step(format_args!("{server} has failed a write, and restarts"));
-                let outage = server.stop(site, StopKind::Terminate);
-                server.stopped(site).await;
-                server.end_outage(site, outage);
-            }
-        }
     }
 
     /// The drive with flipped bits, unless it has left.

@@ -1,6 +1,7 @@
 //! The hardware, and the service manager that keeps `serve` running on it.
 
 mod drive;
+mod restarts;
 mod server;
 
 use std::cell::{Cell, RefCell};
@@ -12,6 +13,7 @@ use futures::channel::mpsc::UnboundedSender;
 use sim_linux::{Dice, MachineId, World};
 
 pub(crate) use drive::Drive;
+pub(crate) use restarts::has_problem;
 pub(crate) use server::{CommandOutput, Outage, Server, StopKind};
 
 use crate::Finding;
@@ -19,48 +21,62 @@ use crate::cli::ProgramFiles;
 use crate::plan::ClusterPlan;
 use crate::timeline::Timeline;
 
-/// What all parties of a run share.
+/// What all sites of a run share.
+#[derive(Clone)]
+pub(crate) struct Stage {
+    pub(crate) world: World,
+    pub(crate) timeline: Rc<Timeline>,
+    pub(crate) programs: ProgramFiles,
+    /// Ends the run from a task that has no caller.
+    pub(crate) findings: UnboundedSender<Finding>,
+}
+
+/// Tells the machines of two sites apart.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct SiteName {
+    /// Begins the name of each machine.
+    pub(crate) letter: char,
+    /// The second byte of each address.
+    pub(crate) network: u8,
+}
+
+/// What all parties at one site share.
 pub(crate) struct Site {
     pub(crate) world: World,
+    pub(crate) name: SiteName,
     pub(crate) dice: Dice,
     pub(crate) plan: ClusterPlan,
-    pub(crate) timeline: Timeline,
+    pub(crate) timeline: Rc<Timeline>,
     /// The machine of the clients, which no fault reaches.
     pub(crate) office: MachineId,
     pub(crate) had_wrong_clock: Cell<bool>,
     /// Whether a disk has returned to a snapshot.
     pub(crate) had_rollback: Cell<bool>,
+    /// Whether more drives were destroyed than the parity covers.
+    pub(crate) had_disaster: Cell<bool>,
     programs: ProgramFiles,
     /// All that have ever existed.
     servers: RefCell<Vec<Rc<Server>>>,
-    /// Ends the run from a task that has no caller.
     findings: UnboundedSender<Finding>,
 }
 
 impl Site {
-    pub(crate) fn new(
-        world: World,
-        seed: u64,
-        dice: Dice,
-        timeline: Timeline,
-        programs: ProgramFiles,
-        findings: UnboundedSender<Finding>,
-    ) -> Rc<Self> {
-        let plan = ClusterPlan::draw(seed, &dice);
-        let office =
-            world.add_machine(Ipv4Addr::new(10, 0, 1, 1), 1, world.add_disk(plan.draw_disk(&dice)));
-        let had_wrong_clock = Cell::new(false);
-        let servers = RefCell::default();
+    pub(crate) fn new(stage: Stage, name: SiteName, plan: ClusterPlan, dice: Dice) -> Rc<Self> {
+        let Stage { world, timeline, programs, findings } = stage;
+        let disk = world.add_disk(plan.draw_disk(&dice));
+        let office = world.add_machine(Ipv4Addr::new(10, name.network, 1, 1), 1, disk);
         Rc::new(Self {
             world,
+            name,
             dice,
             plan,
             timeline,
             office,
-            had_wrong_clock,
+            had_wrong_clock: Cell::new(false),
             had_rollback: Cell::new(false),
+            had_disaster: Cell::new(false),
             programs,
-            servers,
+            servers: RefCell::default(),
             findings,
         })
     }

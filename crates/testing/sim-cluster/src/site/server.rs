@@ -10,7 +10,7 @@ use futures::channel::oneshot;
 use serde_json::Value;
 use sim_linux::{DiskId, DiskImage, GuestCommand, MachineId, ProcessExit, ProcessId};
 
-use super::{Drive, Site};
+use super::{Drive, Site, SiteName};
 use crate::Finding;
 use crate::http::{ACCESS_KEY, Request, Response, SECRET_KEY};
 use crate::plan::FORMER_FORMAT;
@@ -26,19 +26,23 @@ const RESTART_PAUSE: Duration = Duration::from_secs(3);
 /// The operator interrupts a command after this time.
 const COMMAND_PATIENCE: Duration = Duration::from_secs(60);
 /// Lines of the log that no fault explains: a safeguard has caught a mistake of the product.
-const BROKEN_INVARIANTS: [&str; 4] = [
-    "these objects are lost",
+const BROKEN_INVARIANTS: [&str; 3] = [
     "garbage that the blob's record names",
     "garbage records cannot be read",
     "messages cannot be read and were skipped",
 ];
+/// The same, unless the site has had a disaster.
+const LOST_OBJECTS: &str = "these objects are lost";
 /// A server logs the second, and often goes on.
 const PANICS: [&str; 2] = ["panicked", "a fault of ours (panic)"];
 
 pub(crate) struct Server {
     index: usize,
+    site: SiteName,
     pub(crate) machine: MachineId,
     pub(crate) root: DiskId,
+    /// The root disk before the first start.
+    installation: DiskImage,
     /// An earlier state of the root disk, of the same moment as those of the drives.
     pub(crate) root_snapshot: RefCell<Option<DiskImage>>,
     /// Whether the machine may have held a majority of the metadata replicas at its snapshot.
@@ -86,8 +90,8 @@ pub(crate) struct CommandOutput {
     pub(crate) errors: String,
 }
 
-fn address(index: usize) -> Ipv4Addr {
-    Ipv4Addr::new(10, 0, 0, index as u8 + 1)
+fn address(site: SiteName, index: usize) -> Ipv4Addr {
+    Ipv4Addr::new(10, site.network, 0, index as u8 + 1)
 }
 
 impl Site {
@@ -96,20 +100,23 @@ impl Site {
         let world = &self.world;
         let index = self.servers.borrow().len();
         let root = world.add_disk(self.plan.draw_disk(&self.dice));
-        let machine = world.add_machine(address(index), self.plan.cores, root);
+        let machine = world.add_machine(address(self.name, index), self.plan.cores, root);
         world.write_file(machine, "/proc/meminfo", b"MemTotal: 4000000 kB\n");
         world.write_file(machine, "/proc/sys/vm/overcommit_memory", b"0\n");
         for directory in ["/backups/", "/run/", "/tmp/"] {
             world.write_file(machine, directory, b"");
         }
+        let installation = world.copy(root);
         for other in self.servers.borrow().iter() {
             world.set_line(machine, other.machine, self.plan.line);
             world.set_line(other.machine, machine, self.plan.line);
         }
         let server = Rc::new(Server {
             index,
+            site: self.name,
             machine,
             root,
+            installation,
             root_snapshot: RefCell::default(),
             may_snapshot_lead_alone: Cell::new(true),
             refusal: RefCell::default(),
@@ -159,6 +166,12 @@ impl Server {
         self.runs_former_release.set(is_former);
     }
 
+    /// Makes the root disk of a stopped machine as new.
+    pub(crate) fn reinstall(&self, site: &Site) {
+        site.world.restore_disk(self.root, self.installation.clone());
+        self.install(site, self.runs_former_release());
+    }
+
     pub(crate) fn drives(&self) -> Vec<Rc<Drive>> {
         self.drives.borrow().clone()
     }
@@ -195,7 +208,7 @@ impl Server {
     }
 
     pub(crate) fn s3_address(&self) -> SocketAddrV4 {
-        SocketAddrV4::new(address(self.index), S3_PORT)
+        SocketAddrV4::new(address(self.site, self.index), S3_PORT)
     }
 
     pub(crate) fn node_url(&self, site: &Site) -> Option<String> {
@@ -273,7 +286,9 @@ impl Server {
 }
 
 fn node_url(site: &Site, index: usize) -> Option<String> {
-    site.plan.transport.map(|scheme| format!("{scheme}://{}:{NODE_PORT}", address(index)))
+    site.plan
+        .transport
+        .map(|scheme| format!("{scheme}://{}:{NODE_PORT}", address(site.name, index)))
 }
 
 /// The service manager.
@@ -405,7 +420,8 @@ impl Server {
             if PANICS.iter().any(|sign| line.contains(sign)) {
                 crash(format!("{self}: {line}"));
             }
-            if BROKEN_INVARIANTS.iter().any(|sign| line.contains(sign)) {
+            let is_loss = line.contains(LOST_OBJECTS) && !site.had_disaster.get();
+            if is_loss || BROKEN_INVARIANTS.iter().any(|sign| line.contains(sign)) {
                 site.report(Finding::new("no last safeguard is needed", format!("{self}: {line}")));
             }
             self.follow_start(site, &line);
@@ -467,7 +483,7 @@ impl Server {
 
     pub(crate) async fn admin(&self, site: &Site, request: Request) -> Option<Response> {
         let request = request.header("authorization", format!("Bearer {ADMIN_TOKEN}"));
-        let to = SocketAddrV4::new(address(self.index), ADMIN_PORT);
+        let to = SocketAddrV4::new(address(self.site, self.index), ADMIN_PORT);
         request.send(&site.world, site.office, to).await.ok().filter(|response| response.is_whole)
     }
 
@@ -486,6 +502,6 @@ impl Server {
 
 impl fmt::Display for Server {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "m{}", self.index + 1)
+        write!(out, "{}{}", self.site.letter, self.index + 1)
     }
 }

@@ -10,7 +10,6 @@ use std::time::Duration;
 use sim_linux::{Dice, DiskFault, DiskId, NetworkLine};
 
 use self::late_calls::LateCalls;
-use crate::clients::Clients;
 use crate::http::Request;
 use crate::site::{Drive, Outage, Server, Site, StopKind};
 
@@ -44,7 +43,7 @@ enum ActiveFault {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum LineFault {
+pub(crate) enum LineFault {
     Cut,
     /// A firewall drops the connections that begin in this direction.
     DropsCalls,
@@ -96,7 +95,8 @@ impl Weather {
     }
 
     /// Starts one fault after the other, until [`Self::end`]. Several of these may run at once.
-    pub(crate) async fn blow(&self, clients: &Clients, dice: Dice) {
+    /// `rush` makes the clients busy before each.
+    pub(crate) async fn blow(&self, rush: impl AsyncFn(), dice: Dice) {
         let site = &self.site;
         loop {
             let dice = dice.split();
@@ -111,7 +111,7 @@ impl Weather {
             // From here on a trial waits for this fault.
             self.active.borrow_mut().push(fault.clone());
             self.changed_at.set(site.world.now());
-            clients.rush().await;
+            rush().await;
             if let ActiveFault::Stopped(servers, StopKind::PowerCut) = &*fault {
                 site.world.timeout(SECOND / 10, self.next_sync(servers)).await;
             }
@@ -158,6 +158,13 @@ impl Weather {
             self.holds_sweep.set(false);
         }
         self.steer("sweep", "resume").await;
+    }
+
+    /// Resumes the workers of machines that did not answer when their fault ended.
+    pub(crate) async fn resume_workers(&self) {
+        for worker in SLOW_WORKERS {
+            self.steer(worker, "resume").await;
+        }
     }
 
     pub(crate) fn holds_sweep(&self) -> bool {
@@ -419,7 +426,7 @@ impl ActiveFault {
 }
 
 impl LineFault {
-    fn applied_to(self, line: NetworkLine) -> NetworkLine {
+    pub(crate) fn applied_to(self, line: NetworkLine) -> NetworkLine {
         match self {
             Self::Cut => NetworkLine { loss: 1.0, ..line },
             Self::DropsCalls => NetworkLine { drops_calls: true, ..line },

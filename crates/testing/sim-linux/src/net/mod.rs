@@ -4,7 +4,7 @@ mod datagram;
 mod stream;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::time::Duration;
 
 pub(crate) use datagram::{Datagram, DatagramSocket};
@@ -77,6 +77,8 @@ pub(crate) struct Network {
     /// The time at which a line has sent all that it was given.
     busy_until: BTreeMap<LineRoute, Duration>,
     connections: Vec<Connection>,
+    /// The address that a TCP connection reaches in place of the one that it calls.
+    pub(crate) tunnels: BTreeMap<SocketAddrV4, SocketAddrV4>,
 }
 
 impl LineRoute {

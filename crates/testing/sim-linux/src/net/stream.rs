@@ -180,6 +180,7 @@ impl Kernel {
 
     /// Begins to connect the socket `object` to a TCP port.
     pub(crate) fn connect(&mut self, object: ObjectId, to: SocketAddrV4) -> Result<(), Errno> {
+        let to = self.network.tunnels.get(&to).copied().unwrap_or(to);
         let from = self.objects[object].machine;
         let called = self.machine_at(from, *to.ip()).ok_or(Errno(libc::ENETUNREACH))?;
         let host = if called == from { *to.ip() } else { self.machines[from.0].address };
