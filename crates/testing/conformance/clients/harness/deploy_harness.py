@@ -164,7 +164,7 @@ def compose_containers(*files: str) -> list[Container]:
 
 
 def compose_replicas(name: str, service: dict[str, Any]) -> list[Container]:
-    mounts = [volume.split(":")[1] if isinstance(volume, str) else volume["target"] for volume in service.get("volumes", [])]
+    mounts = [volume.split(":")[:2][-1] if isinstance(volume, str) else volume["target"] for volume in service.get("volumes", [])]
     mounts += service.get("tmpfs", [])
     sources = [secret["source"] for secret in service.get("secrets", [])]
     files = {f"/run/secrets/{source}": SECRETS[source.removeprefix("undercroft-")] + "\n" for source in sources}

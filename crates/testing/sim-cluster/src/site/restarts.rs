@@ -7,10 +7,13 @@ use serde_json::Value;
 
 use super::{Drive, Server, Site, StopKind};
 
+fn problems(health: &Value) -> impl Iterator<Item = &str> {
+    health["problems"].as_array().into_iter().flatten().filter_map(Value::as_str)
+}
+
 /// Whether a problem in a report of health has these words.
 pub(crate) fn has_problem(health: &Value, words: &str) -> bool {
-    let mut problems = health["problems"].as_array().into_iter().flatten();
-    problems.any(|problem| problem.as_str().is_some_and(|text| text.contains(words)))
+    problems(health).any(|text| text.contains(words))
 }
 
 impl Site {
@@ -28,8 +31,9 @@ impl Site {
     /// A drive or a single metadata store that has failed a write takes none until its server restarts.
     pub(crate) async fn restart_after_failed_writes(self: &Rc<Self>, health: &Value) {
         // A pair's problems quote the errors of the other site.
-        let has_failed_store = has_problem(health, "until the process is started again")
-            && !has_problem(health, "the other site does not answer");
+        let has_failed_store = problems(health).any(|text| {
+            text.contains("until the process is started again") && !text.contains("the other site")
+        });
         let is_suspect = |drive: &Rc<Drive>| {
             let nodes = health["nodes"].as_array().into_iter().flatten();
             let mut entries = nodes.filter_map(|node| node["drives"].as_array()).flatten();
