@@ -221,7 +221,13 @@ pub async fn finish_recovery(
         recovered.obstacles.extend(searched.obstacle);
         recovered.aborted_uploads = searched.aborted_uploads;
         if let LaterVersions::Fetch(doubtful) = later {
-            fetch_from_targets(place, doubtful, progress, &mut recovered).await?;
+            let mut fetched = fetch_from_targets(place, doubtful, progress).await?;
+            // The comparison with a target may meet damage on an old drive after the refill has passed that version.
+            if has_unasked_losses(place, progress).await? {
+                fetched = fetch_from_targets(place, doubtful, progress).await?;
+            }
+            recovered.links = fetched.links;
+            recovered.obstacles.extend(fetched.obstacles);
         }
         recovered.other_site = ask(place, &GetRecovery, progress).await?.other_site;
         if let Some(other) = &recovered.other_site {
@@ -250,13 +256,35 @@ async fn ask<O: Operation>(
     client::call(&place.meta, request, progress).await?.ok_or(MetadataError::ServerEnded)
 }
 
+/// Whether a bucket lacks bytes although the refill of one of its links has ended without a failure.
+async fn has_unasked_losses(
+    place: &StorePlace,
+    progress: &Progress,
+) -> Result<bool, MetadataError> {
+    let mut links = ask(place, &ListLinks, progress).await?;
+    links.retain(|link| {
+        let refill = link.refill.as_ref().filter(|_| !link.is_recovering());
+        refill.is_some_and(|refill| refill.unavailable + refill.offline == 0)
+    });
+    let mut is_found = false;
+    if !links.is_empty() {
+        let mut note = |version: MissingVersion| {
+            is_found |= links.iter().any(|link| link.bucket == version.bucket);
+            Ok(())
+        };
+        list_missing(place, progress, &mut note).await?;
+    }
+    Ok(is_found)
+}
+
+/// The result has only links and obstacles.
 async fn fetch_from_targets(
     place: &StorePlace,
     doubtful: DoubtfulVersions,
     progress: &Progress,
-    recovered: &mut Recovered,
-) -> Result<(), MetadataError> {
+) -> Result<Recovered, MetadataError> {
     let clock = &place.runtime.clock;
+    let mut recovered = Recovered::default();
     let mut started = Vec::new();
     for link in ask(place, &ListLinks, progress).await? {
         if link.state == "unused" {
@@ -310,7 +338,7 @@ async fn fetch_from_targets(
             recovered.obstacles.extend(unfetched.iter().map(|it| format!("{}: {it}", title(link))));
         }
     }
-    Ok(())
+    Ok(recovered)
 }
 
 /// What a complete pass has left at its target.
