@@ -372,7 +372,13 @@ impl Weather {
                 disks.iter().for_each(|(_, disk)| site.world.fill(*disk, None))
             }
             ActiveFault::Unplugged(drive) => drive.plug_in(site),
-            ActiveFault::LateMounts(drives) => drives.iter().for_each(|it| it.plug_in(site)),
+            ActiveFault::LateMounts(drives) => {
+                drives.iter().for_each(|it| it.plug_in(site));
+                // A start of the former release that waits for the metadata does not look at its disks again.
+                for server in site.servers().iter().filter(|it| it.runs_former_program(site)) {
+                    server.end_outage(site, server.stop(site, StopKind::PowerCut));
+                }
+            }
             ActiveFault::PausedWorker(name) => self.steer(name, "resume").await,
             ActiveFault::LateCalls(_) => {}
         }
