@@ -192,11 +192,9 @@ fn queues_of_format_4_open_whole() {
     stop_and_check(server, &scratch);
 }
 
-#[test]
-fn a_pair_of_sites_of_format_4_goes_on_where_it_stopped() {
-    soak::needs!(Python);
+fn continue_pair(archive: &str, script: &str) {
     let scratch = Scratch::new();
-    unpack_golden("format-4-sites.tar.xz", &scratch);
+    unpack_golden(archive, &scratch);
     // What a standby has kept expires, so the servers and their client run at the date of the archive.
     let clock = crate::clocks::build_wrong_clock(&scratch);
     let offset_s = clock_offset_s(&scratch).to_string();
@@ -211,7 +209,7 @@ fn a_pair_of_sites_of_format_4_goes_on_where_it_stopped() {
     };
     let standby = start("second");
     let primary = start("data");
-    let script = crate::feeds::script("formats/kept_sites.py", &primary, &scratch)
+    let script = crate::feeds::script(script, &primary, &scratch)
         .env("UC_SECOND", standby.s3())
         .env("LD_PRELOAD", &clock)
         .env("UC_CLOCK_AHEAD_S", &offset_s);
@@ -221,6 +219,18 @@ fn a_pair_of_sites_of_format_4_goes_on_where_it_stopped() {
     for dir in ["data", "second"] {
         conformance::check(&scratch, &[format!("--dir={dir}")]).assert_spotless();
     }
+}
+
+#[test]
+fn a_pair_of_sites_of_format_4_goes_on_where_it_stopped() {
+    soak::needs!(Python);
+    continue_pair("format-4-sites.tar.xz", "formats/kept_sites.py");
+}
+
+#[test]
+fn a_pair_of_sites_of_format_5_keeps_its_order_of_items_and_a_last_copy() {
+    soak::needs!(Python);
+    continue_pair("format-5-sites.tar.xz", "formats/kept_sites_5.py");
 }
 
 #[test]
