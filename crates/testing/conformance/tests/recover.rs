@@ -6,6 +6,10 @@ fn play(story: &str) {
     conformance::run_model("suites.operate.disasters", &[story]);
 }
 
+fn play_with_link(story: &str) {
+    conformance::run_model("suites.operate.recovered_links", &[story]);
+}
+
 #[test]
 fn bad_input_changes_nothing_and_a_killed_recovery_goes_on() {
     soak::needs!(Python);
@@ -34,6 +38,36 @@ fn a_drill_finds_shards_that_have_moved_since_the_backup() {
 fn a_drill_reads_the_bytes_of_a_target() {
     soak::needs!(Python);
     play("damaged_target");
+}
+
+#[test]
+fn versions_outside_the_rules_of_the_backup_are_named_and_fetched() {
+    soak::needs!(Python);
+    play_with_link("changed_rules");
+}
+
+#[test]
+fn later_versions_on_a_target_without_ids_are_named() {
+    soak::needs!(Python);
+    play_with_link("plain_target");
+}
+
+#[test]
+fn the_objects_of_other_writers_at_a_target_are_no_obstacle() {
+    soak::needs!(Python);
+    play_with_link("shared_target");
+}
+
+#[test]
+fn one_recovery_refills_what_has_rotted_on_an_old_drive() {
+    soak::needs!(Python);
+    play_with_link("rotted_drive");
+}
+
+#[test]
+fn a_target_that_has_lost_a_first_part_is_not_verified() {
+    soak::needs!(Python);
+    play_with_link("lost_first_part");
 }
 
 #[test]

@@ -163,18 +163,23 @@ async fn seaweeds_second_page_is_in_doubt_and_its_folder_markers_arrive() {
 
 #[tokio::test]
 async fn an_empty_listing_of_minio_below_a_prefix_permits_no_overwrite() {
-    let source = MockServer::new(S3, &[object("logs/a", "old")]);
-    let target =
-        MockServer::new(Minio, &[MockVersion { id: "null".to_owned(), ..newer("logs/a", "new") }]);
-    target.habit(|request, bucket| {
-        let mut hiding = bucket.clone();
-        hiding.versions.clear();
-        request.has("prefix").then(|| hiding.answer(request))
-    });
-    let outcome =
-        mirror(source.place_at("bucket/logs"), target.place_at("bucket/logs"), PLAIN).await;
-    assert!(outcome.code != 0 && outcome.text.contains("does not list it"), "{}", outcome.text);
-    assert_eq!(target.contents(), ["logs/a=new"]);
+    // Behind a proxy, it passes for a plain S3.
+    for kind in [Minio, S3] {
+        let source = MockServer::new(S3, &[object("logs/a", "old")]);
+        let target = MockServer::new(
+            kind,
+            &[MockVersion { id: "null".to_owned(), ..newer("logs/a", "new") }],
+        );
+        target.habit(|request, bucket| {
+            let mut hiding = bucket.clone();
+            hiding.versions.clear();
+            request.has("prefix").then(|| hiding.answer(request))
+        });
+        let outcome =
+            mirror(source.place_at("bucket/logs"), target.place_at("bucket/logs"), PLAIN).await;
+        assert!(outcome.code != 0 && outcome.text.contains("does not list it"), "{}", outcome.text);
+        assert_eq!(target.contents(), ["logs/a=new"]);
+    }
 }
 
 #[tokio::test]
@@ -189,4 +194,22 @@ async fn a_header_that_the_target_drops_is_named_and_blamed_on_no_writer() {
     let outcome = mirror(source.place(), target.place(), PLAIN).await;
     assert!(outcome.code != 0 && outcome.text.contains("`x-amz-meta-lost`"), "{}", outcome.text);
     assert!(!outcome.text.contains("still being written"), "{}", outcome.text);
+}
+
+#[tokio::test]
+async fn a_header_that_minio_never_stores_causes_no_second_copy() {
+    const HEADER: &str = "x-amz-meta-x-amz-unencrypted-content-length";
+    for kind in [Minio, S3] {
+        let source = MockServer::new(S3, &[object("a", "1").with(HEADER, "1")]);
+        let target = MockServer::new(kind, &[]);
+        target.habit(|request, bucket| {
+            let reply = bucket.answer(request);
+            bucket.versions.iter_mut().for_each(|it| drop(it.headers.remove(HEADER)));
+            Some(reply)
+        });
+        for _ in 0..2 {
+            mirror(source.place(), target.place(), PLAIN).await.assert(3, HEADER);
+        }
+        assert_eq!(target.count(|it| it.method == "PUT" && it.key == "a"), 1, "{kind:?}");
+    }
 }

@@ -34,7 +34,7 @@ pub(super) struct Bed {
 #[derive(Clone)]
 pub(super) struct Written {
     pub(super) key: String,
-    name: VersionName,
+    pub(super) name: VersionName,
 }
 
 fn bucket() -> BucketName {
@@ -97,14 +97,23 @@ impl Bed {
         };
         let rule = ReplicationRule {
             is_enabled: true,
+            destination: "copy".to_owned(),
             deletes: Some(limits.keeps_deleted != Some(true)),
             existing: Some(true),
             ..ReplicationRule::default()
         };
+        let rules = ReplicationRules { rules: vec![rule], ..ReplicationRules::default() };
+        // Only a replicated bucket notes the times of its tags and holds.
+        let source = gate.own_replication(bucket()).await.expect("a bucket");
+        let store_rules = |stored: &mut ReplicationRules| {
+            stored.clone_from(&rules);
+            Ok::<_, Failure>(())
+        };
+        engine.change_replication_rules(&source, store_rules).await.expect("rules");
         let record = ReplicationTarget {
             v: 1,
             bucket: bucket().to_string(),
-            bucket_id: gate.own_replication(bucket()).await.expect("a bucket").resource().id,
+            bucket_id: source.resource().id,
             name: "copy".to_owned(),
             url: String::new(),
             region: String::new(),
@@ -116,7 +125,6 @@ impl Bed {
             recovery: Default::default(),
         };
         let target = Arc::new(MemoryTarget::default());
-        let rules = ReplicationRules { rules: vec![rule], ..ReplicationRules::default() };
         let link = replication.link_to(target.clone(), record, rules, None).await.expect("a link");
         Self { engine, target, sink: LinkSink::new(replication.feeds, link), gate }
     }

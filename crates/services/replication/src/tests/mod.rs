@@ -12,12 +12,17 @@ use types::UnixMillis;
 use self::bed::{Bed, Written};
 use self::target::{Quirk, is_locked};
 use crate::fault::SendRefusal;
-use crate::store::{CopyName, CopyPlace, SettingChange, TargetStore as _};
+use crate::store::{CopyPlace, SettingChange, TargetStore as _};
 use crate::task::TaskKind;
 use crate::{TargetKind, TargetLimits};
 
 async fn minio() -> Bed {
     Bed::new(TargetKind::Minio, TargetLimits::default()).await
+}
+
+async fn plain_backup() -> Bed {
+    Bed::new(TargetKind::S3, TargetLimits { keeps_deleted: Some(true), ..TargetLimits::default() })
+        .await
 }
 
 fn retention(mode: RetentionMode, days: u64) -> Retention {
@@ -83,7 +88,7 @@ async fn no_change_at_either_end_weakens_a_replica() {
             let mode = if dice.nonzero_u64().is_multiple_of(4) { Compliance } else { Governance };
             let new = retention(mode, dice.nonzero_u64() % 9);
             if dice.nonzero_u64().is_multiple_of(3) {
-                let place = CopyPlace { key: &version.key, name: CopyName::Theirs("") };
+                let place = CopyPlace::ours(&version.key, version.name);
                 let change = match roll % 3 {
                     0 => SettingChange::Hold,
                     _ => SettingChange::Retention { retention: new, bypasses_governance: true },
@@ -127,13 +132,43 @@ async fn a_lock_or_tags_that_the_target_only_accepts_are_no_success() {
 
 #[tokio::test]
 async fn a_backup_does_not_count_on_a_copy_without_a_version_id() {
-    let limits = TargetLimits { keeps_deleted: Some(true), ..TargetLimits::default() };
-    let bed = Bed::new(TargetKind::S3, limits).await;
+    let bed = plain_backup().await;
     sent(&bed, "kept").await;
     *bed.target.quirk.lock() = Some(Quirk::GivesNoIds);
     let version = bed.put("fragile", ObjectLock::default()).await;
     for kind in [TaskKind::Created, TaskKind::Scanned] {
         assert_ne!(bed.deliver(&version, kind).await, DeliveryOutcome::Done);
+    }
+}
+
+#[tokio::test]
+async fn a_backup_sends_a_copy_from_before_the_targets_versioning_again() {
+    let bed = plain_backup().await;
+    let version = sent(&bed, "early").await;
+    bed.target.forget_id("early");
+    assert_eq!(bed.verify().await[0].len(), 1);
+    assert_eq!(bed.deliver(&version, TaskKind::Scanned).await, DeliveryOutcome::Done);
+    assert_eq!(bed.target.versions("early").len(), 2);
+    assert!(bed.verify().await[0].is_empty());
+}
+
+#[tokio::test]
+async fn the_tags_of_a_noncurrent_version_reach_its_own_copy_on_a_plain_s3() {
+    let bed = plain_backup().await;
+    let former = sent(&bed, "key").await;
+    sent(&bed, "key").await;
+    bed.engine.put_object_tags(bed.on_version(&former).await, tags(1)).await.expect("tags");
+    assert_eq!(bed.deliver(&former, TaskKind::Changed).await, DeliveryOutcome::Done);
+    let found = Vec::from_iter(bed.target.versions("key").into_iter().map(|copy| copy.tags));
+    assert_eq!(found, [tags(1), Tags::new()]);
+}
+
+#[tokio::test]
+async fn a_copy_that_only_the_targets_records_have_is_not_verified() {
+    for bed in [minio().await, plain_backup().await] {
+        sent(&bed, "hollow").await;
+        *bed.target.quirk.lock() = Some(Quirk::HasNoBytes);
+        assert_eq!(bed.verify().await[0].len(), 1);
     }
 }
 

@@ -7,17 +7,18 @@ use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use http::{HeaderMap, HeaderName, StatusCode};
 use object_records::object::Object;
+use object_records::version::VersionNaming;
 use objects::{ObjectLock, RetentionMode, Tags};
 use parking_lot::Mutex;
-use s3_client::{RemotePage, S3Error, UploadReceipt, VersionQuery};
+use s3_client::{RemotePage, RemoteVersion, S3Error, UploadReceipt, VersionQuery};
 
 use crate::fault::SendError;
 use crate::store::*;
 
-/// It has one version of each key.
 #[derive(Default)]
 pub(super) struct MemoryTarget {
-    pub(super) copies: Mutex<BTreeMap<String, Object>>,
+    /// The versions of each key, oldest first. A request with one of our ids means the latest.
+    copies: Mutex<BTreeMap<String, Vec<Object>>>,
     pub(super) quirk: Mutex<Option<Quirk>>,
 }
 
@@ -32,6 +33,8 @@ pub(super) enum Quirk {
     DropsMetadata,
     /// It denies the reads of objects.
     HidesCopies,
+    /// It describes its objects, and its drives have lost their bytes.
+    HasNoBytes,
 }
 
 fn denied() -> S3Error {
@@ -49,13 +52,63 @@ pub(super) fn is_locked(lock: ObjectLock) -> bool {
     lock.retention.is_some() || lock.legal_hold == Some(true)
 }
 
+fn id_of(copy: &Object) -> String {
+    copy.lineage.name(copy.version).to_string()
+}
+
 impl MemoryTarget {
     fn has(&self, quirk: Quirk) -> bool {
         *self.quirk.lock() == Some(quirk)
     }
 
     pub(super) fn copy(&self, key: &str) -> Option<Object> {
-        self.copies.lock().get(key).cloned()
+        self.versions(key).pop()
+    }
+
+    /// Oldest first.
+    pub(super) fn versions(&self, key: &str) -> Vec<Object> {
+        self.copies.lock().get(key).cloned().unwrap_or_default()
+    }
+
+    /// Gives the latest copy the id `null`, as if it were older than the target's versioning.
+    pub(super) fn forget_id(&self, key: &str) {
+        let mut copies = self.copies.lock();
+        let copy = copies.get_mut(key).and_then(|all| all.last_mut()).expect("a copy");
+        copy.lineage.naming = VersionNaming::Null;
+    }
+
+    fn with_copy<T>(
+        &self,
+        place: CopyPlace<'_>,
+        work: impl FnOnce(&mut Object) -> T,
+    ) -> Result<T, S3Error> {
+        let is_meant = |copy: &&mut Object| match place.name {
+            CopyName::Ours(_) => true,
+            CopyName::Theirs(id) => id_of(copy) == id,
+        };
+        let mut copies = self.copies.lock();
+        let copy = copies.get_mut(place.key).and_then(|all| all.iter_mut().rfind(is_meant));
+        copy.map(work).ok_or_else(denied)
+    }
+
+    fn apply(&self, change: SettingChange<'_>, copy: &mut Object) -> Result<(), S3Error> {
+        match change {
+            SettingChange::Tags(_) if self.has(Quirk::IgnoresTags) => {}
+            SettingChange::Tags(tags) => copy.tags = tags.clone(),
+            _ if self.has(Quirk::IgnoresLocks) => {}
+            SettingChange::Hold => copy.lock.legal_hold = Some(true),
+            SettingChange::Retention { retention, bypasses_governance } => {
+                let is_refused = copy.lock.retention.is_some_and(|old| {
+                    let is_extension = old.mode == retention.mode && old.until <= retention.until;
+                    !is_extension && (old.mode == RetentionMode::Compliance || !bypasses_governance)
+                });
+                if is_refused {
+                    return Err(denied());
+                }
+                copy.lock.retention = Some(retention);
+            }
+        }
+        Ok(())
     }
 
     fn describe(&self, copy: &Object) -> HeaderMap {
@@ -67,7 +120,7 @@ impl MemoryTarget {
         ];
         let mut add = |name: &str, value: String| fields.push((name.to_owned(), value));
         if !self.has(Quirk::GivesNoIds) {
-            add("x-amz-version-id", copy.lineage.name(copy.version).to_string());
+            add("x-amz-version-id", id_of(copy));
         }
         if let Some(kind) = &copy.headers.content_type {
             add("content-type", kind.clone());
@@ -118,12 +171,15 @@ impl TargetStore for MemoryTarget {
         if self.has(Quirk::HidesCopies) {
             return Err(denied());
         }
-        let described = self.copy(place.key).map(|copy| StoredHeaders(self.describe(&copy)));
+        let described = self.with_copy(place, |copy| StoredHeaders(self.describe(copy)));
         Ok(described.map_or(HeadAnswer::Absent(None), HeadAnswer::Object))
     }
 
     /// The tests write each key as its bytes.
     async fn read(&self, place: CopyPlace<'_>, span: ReadSpan) -> Result<Download, S3Error> {
+        if self.has(Quirk::HasNoBytes) {
+            return Ok(Download { len: None, bytes: stream::empty().boxed() });
+        }
         let mut bytes = Bytes::from(place.key.to_owned());
         if let ReadSpan::Range(range) = span {
             bytes = bytes.slice(range.start as usize..range.end as usize);
@@ -132,7 +188,7 @@ impl TargetStore for MemoryTarget {
     }
 
     async fn tags(&self, place: CopyPlace<'_>) -> Result<Tags, S3Error> {
-        self.copy(place.key).map(|copy| copy.tags).ok_or_else(denied)
+        self.with_copy(place, |copy| copy.tags.clone())
     }
 
     async fn require_visible_lock(&self, _: CopyPlace<'_>) -> Result<(), S3Error> {
@@ -149,30 +205,12 @@ impl TargetStore for MemoryTarget {
         }
         let etag = copy.etag.to_text();
         let headers = self.describe(&copy);
-        self.copies.lock().insert(upload.write.key.to_owned(), copy);
+        self.copies.lock().entry(upload.write.key.to_owned()).or_default().push(copy);
         Ok(Some(UploadReceipt { headers, sent_etag: etag.clone(), etag, dropped: Vec::new() }))
     }
 
     async fn change(&self, place: CopyPlace<'_>, change: SettingChange<'_>) -> Result<(), S3Error> {
-        let mut copies = self.copies.lock();
-        let copy = copies.get_mut(place.key).ok_or_else(denied)?;
-        match change {
-            SettingChange::Tags(_) if self.has(Quirk::IgnoresTags) => {}
-            SettingChange::Tags(tags) => copy.tags = tags.clone(),
-            _ if self.has(Quirk::IgnoresLocks) => {}
-            SettingChange::Hold => copy.lock.legal_hold = Some(true),
-            SettingChange::Retention { retention, bypasses_governance } => {
-                let is_refused = copy.lock.retention.is_some_and(|old| {
-                    let is_extension = old.mode == retention.mode && old.until <= retention.until;
-                    !is_extension && (old.mode == RetentionMode::Compliance || !bypasses_governance)
-                });
-                if is_refused {
-                    return Err(denied());
-                }
-                copy.lock.retention = Some(retention);
-            }
-        }
-        Ok(())
+        self.with_copy(place, |copy| self.apply(change, copy))?
     }
 
     async fn replace_settings(
@@ -180,11 +218,10 @@ impl TargetStore for MemoryTarget {
         write: VersionWrite<'_>,
         object: &Object,
     ) -> Result<(), S3Error> {
-        let mut copies = self.copies.lock();
-        let copy = copies.get_mut(write.key).ok_or_else(denied)?;
-        copy.lock = object.lock;
-        copy.tags = object.tags.clone();
-        Ok(())
+        self.with_copy(CopyPlace::ours(write.key, write.version.name()), |copy| {
+            copy.lock = object.lock;
+            copy.tags = object.tags.clone();
+        })
     }
 
     async fn remove(&self, removal: VersionRemoval<'_>) -> Result<(), S3Error> {
@@ -195,11 +232,21 @@ impl TargetStore for MemoryTarget {
         Ok(())
     }
 
-    // No test needs the rest.
-
-    async fn list(&self, _: &VersionQuery) -> Result<RemotePage, S3Error> {
-        Ok(RemotePage { versions: Vec::new(), next: None })
+    /// The tests list only the versions of one key.
+    async fn list(&self, query: &VersionQuery) -> Result<RemotePage, S3Error> {
+        let listed = |(age, copy): (usize, &Object)| RemoteVersion {
+            key: query.prefix.clone(),
+            version_id: id_of(copy),
+            is_latest: age == 0,
+            etag: copy.etag.to_text(),
+            size: copy.len,
+            ..RemoteVersion::default()
+        };
+        let versions = self.versions(&query.prefix).iter().rev().enumerate().map(listed).collect();
+        Ok(RemotePage { versions, next: None })
     }
+
+    // No test needs the rest.
 
     async fn refill(
         &self,

@@ -93,12 +93,16 @@ async fn assert_last_copy_is_kept(pair: &Pair) {
 
 #[tokio::test]
 async fn no_later_change_of_its_key_or_its_bucket_hides_a_last_copy() {
-    for sequel in ["put", "destroy", "destroy and create"] {
+    for sequel in ["put", "put and delete", "destroy", "destroy and create"] {
         let pair = pair_with_object().await;
         wipe(&pair.primary, 3).await;
         pair.primary.delete("photos", "key").await;
         match sequel {
             "put" => drop(pair.primary.put("photos", "key", &content(SMALL, 2)).await),
+            "put and delete" => {
+                pair.primary.put("photos", "key", &content(SMALL, 2)).await;
+                pair.primary.delete("photos", "key").await;
+            }
             _ => pair.primary.destroy("photos").await,
         }
         pair.primary.work(&["removed-names"]).await;

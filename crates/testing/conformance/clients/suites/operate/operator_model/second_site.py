@@ -25,8 +25,8 @@ class SecondSite:
         self.key_file.touch(0o600)
         self.key_file.write_text(f"{self.key.key_id}:{self.key.secret}")
 
-    def replicate(self, source: Machine, bucket: str) -> None:
-        source.ask("replicate", "add", bucket, "--to", f"{self.url}/{bucket}", "--key-file", self.key_file, "--replace")
+    def replicate(self, source: Machine, bucket: str, *flags: str) -> None:
+        source.ask("replicate", "add", bucket, "--to", f"{self.url}/{bucket}", "--key-file", self.key_file, "--replace", *flags)
 
     @staticmethod
     def catch_up(source: Machine) -> None:
