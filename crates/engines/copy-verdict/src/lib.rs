@@ -21,6 +21,6 @@ mod verdict;
 
 pub use reading::{BodyDigests, PartsReading, compare_bytes, read_whole};
 pub use replica::{ReplicaAnswer, ReplicaContent, UploadEcho};
-pub use shards::ShardTally;
+pub use shards::{ReadFailure, ShardTally};
 pub use site::{CensusFacts, RepairQueue, SearchScope};
 pub use verdict::{CopyDoubt, CopyState, CopyVerdict, ReadableCopy};

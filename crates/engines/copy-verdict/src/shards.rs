@@ -15,6 +15,15 @@ pub struct ShardTally {
     pub awaited: BTreeSet<u8>,
 }
 
+/// The reason why a read has found too few intact frames.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadFailure {
+    /// The drives have returned all that they have, and too little of it verifies.
+    Checksums,
+    /// Drives have answered with errors.
+    Drives,
+}
+
 impl ShardTally {
     /// The verdict on a blob that needs this many shards. `None` if only a read can tell: the intact frames of damaged
     /// shards may suffice.
@@ -32,11 +41,11 @@ impl ShardTally {
     }
 
     /// The verdict after a read of these shards has found too few intact frames.
-    pub fn after_failed_read(&self) -> CopyVerdict {
-        if self.awaited.is_empty() {
-            CopyVerdict::fresh(CopyEvidence::ShardsMissing)
-        } else {
-            CopyVerdict::unknown(CopyDoubt::DrivesOffline)
+    pub fn after_failed_read(&self, failure: ReadFailure) -> CopyVerdict {
+        match failure {
+            _ if !self.awaited.is_empty() => CopyVerdict::unknown(CopyDoubt::DrivesOffline),
+            ReadFailure::Checksums => CopyVerdict::fresh(CopyEvidence::ShardsMissing),
+            ReadFailure::Drives => CopyVerdict::fresh(CopyEvidence::ReadsFail),
         }
     }
 }

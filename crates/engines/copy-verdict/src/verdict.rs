@@ -61,6 +61,7 @@ pub(crate) enum CopyEvidence {
     Description,
     BytesRead,
     ShardsMissing,
+    ReadsFail,
     Absent,
     OtherContent,
     #[serde(untagged)]
@@ -83,7 +84,7 @@ impl CopyVerdict {
         match self.evidence {
             RecordOnly | ShardsPresent | Census | RepairQueue | Receipt | Description
             | BytesRead => CopyState::Readable,
-            ShardsMissing | Absent | OtherContent => CopyState::Lost,
+            ShardsMissing | ReadsFail | Absent | OtherContent => CopyState::Lost,
             Doubt(_) => CopyState::Unknown,
         }
     }
@@ -96,6 +97,12 @@ impl CopyVerdict {
     /// Whether the state is [`CopyState::Lost`].
     pub fn is_lost(&self) -> bool {
         self.state() == CopyState::Lost
+    }
+
+    /// Whether it is lost for good. Whatever gives data up needs this. A copy whose drives fail to read it is only
+    /// [`CopyState::Lost`]: a bad sector calls for a refill, but the error may also pass.
+    pub fn is_proven_lost(&self) -> bool {
+        self.is_lost() && self.evidence != CopyEvidence::ReadsFail
     }
 
     /// The proof, if the copy is readable.
@@ -126,7 +133,9 @@ impl CopyVerdict {
     /// The verdict on a copy that needs both parts: the worse of the two, with the age of the older.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
-        let worse = if other.state() > self.state() { other } else { self };
+        let is_worse =
+            other.state() > self.state() || (other.is_proven_lost() && !self.is_proven_lost());
+        let worse = if is_worse { other } else { self };
         Self { age_ms: self.age_ms.max(other.age_ms), ..worse }
     }
 
@@ -141,6 +150,7 @@ impl CopyVerdict {
             CopyEvidence::Description => "the target describes it with the right digest",
             CopyEvidence::BytesRead => "its bytes were read",
             CopyEvidence::ShardsMissing => "its drives lack more shards than the parity covers",
+            CopyEvidence::ReadsFail => "its drives fail to read it",
             CopyEvidence::Absent => "the target lacks it",
             CopyEvidence::OtherContent => "the target has other bytes",
             CopyEvidence::Doubt(CopyDoubt::DrivesOffline) => "drives with its shards are offline",
@@ -185,6 +195,14 @@ mod tests {
         assert_eq!(old.and(doubt).readable(), None);
         assert_eq!(doubt.and(old).age(), Duration::from_millis(5));
         assert!(doubt.and(lost).is_lost() && lost.and(doubt).is_lost());
+    }
+
+    #[test]
+    fn failing_reads_prove_no_loss_and_hide_none() {
+        let failing = CopyVerdict::fresh(CopyEvidence::ReadsFail);
+        let lost = CopyVerdict::fresh(CopyEvidence::ShardsMissing);
+        assert!(failing.is_lost() && !failing.is_proven_lost());
+        assert!(failing.and(lost).is_proven_lost() && lost.and(failing).is_proven_lost());
     }
 
     #[test]

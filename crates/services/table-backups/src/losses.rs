@@ -33,7 +33,8 @@ impl TableBackups {
                 let own = Vec::from_iter(files.iter().filter(|it| it.key.starts_with(&folder)));
                 // An unknown verdict changes nothing.
                 let stays_lost = backup.is_lost && !own.is_empty();
-                let is_lost = stays_lost || own.iter().any(|file| file.loss.verdict.is_lost());
+                let is_lost =
+                    stays_lost || own.iter().any(|file| file.loss.verdict.is_proven_lost());
                 if is_lost != backup.is_lost {
                     let examined = Transfer { is_lost, ..backup.clone() };
                     self.commit(examined.batch(Some(*read))?).await?;

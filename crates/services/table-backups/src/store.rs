@@ -124,7 +124,8 @@ impl FileStore<'_> {
             read => return read,
         };
         let files = self.unreadable_files().await?;
-        let is_lost = files.iter().any(|file| file.key == name && file.loss.verdict.is_lost());
+        let is_lost =
+            files.iter().any(|file| file.key == name && file.loss.verdict.is_proven_lost());
         Err(if is_lost { BackupError::damaged(FILE) } else { error })
     }
 

@@ -265,3 +265,8 @@ fn a_second_recovery_fetches_the_versions_of_a_bucket_that_was_created_again() {
 fn a_recovery_gives_up_no_version_because_its_target_has_failed_to_answer() {
     replay_pair(534);
 }
+
+#[test]
+fn a_recovery_gives_up_no_version_because_its_own_drive_fails_to_read() {
+    replay_pair(10872);
+}

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use copy_verdict::{BodyDigests, CopyDoubt, CopyVerdict, ShardTally};
+use copy_verdict::{BodyDigests, CopyDoubt, CopyVerdict, ReadFailure, ShardTally};
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryStreamExt as _};
 use net::{Presence, ShardId};
@@ -70,7 +70,7 @@ impl Engine {
         let Some(count) = counts.pop() else { return Ok(false) };
         let is_lost = match count.verdict(blob.geometry.data()) {
             Some(verdict) => verdict.is_lost(),
-            None => self.read_from_layout(home, blob).await == Err(ReadError::Corrupt),
+            None => self.read_from_layout(home, blob, |_| true).await == Err(ReadError::Corrupt),
         };
         if !is_lost {
             return Ok(false);
@@ -92,11 +92,18 @@ impl Engine {
         Ok(is_behind || self.is_adopting() || switch.is_some_and(|found| may_search(&found.value)))
     }
 
-    /// Reads all of `blob` without its copies on removed drives, on whose return an ordinary read still counts.
-    async fn read_from_layout(&self, home: Home, blob: &BlobLocation) -> Result<(), ReadError> {
+    /// Reads all of `blob` from the awaited drives of the layout. An ordinary read counts on the return of any drive.
+    async fn read_from_layout(
+        &self,
+        home: Home,
+        blob: &BlobLocation,
+        is_awaited: impl Fn(DriveId) -> bool,
+    ) -> Result<(), ReadError> {
         let topology = self.topology();
         let mut stored = blob.to_stored();
-        stored.copies.retain(|copy| topology.layout.drive(copy.drive).is_some());
+        stored
+            .copies
+            .retain(|copy| topology.layout.drive(copy.drive).is_some() && is_awaited(copy.drive));
         let (on_damage, _) = self.callbacks(home);
         let mut bytes = self.inner.blobs.open(stored, 0..blob.len, on_damage, None).await?;
         while bytes.try_next().await?.is_some() {}
@@ -171,8 +178,19 @@ impl Engine {
         };
         match read.await {
             Ok(verdict) => verdict,
-            Err(Failure::Read(ReadError::Corrupt | ReadError::Unavailable)) => {
-                count.after_failed_read()
+            Err(Failure::Read(ReadError::Corrupt)) => {
+                count.after_failed_read(ReadFailure::Checksums)
+            }
+            Err(Failure::Read(ReadError::Unavailable)) => {
+                // Either a drive has failed, or the read has missed only drives that are given up.
+                let is_rotted = count.awaited.is_empty()
+                    && self.read_from_layout(home, blob, |drive| !self.is_out(drive)).await
+                        == Err(ReadError::Corrupt);
+                count.after_failed_read(if is_rotted {
+                    ReadFailure::Checksums
+                } else {
+                    ReadFailure::Drives
+                })
             }
             Err(_) => CopyVerdict::unknown(CopyDoubt::NoAnswer),
         }

@@ -77,6 +77,6 @@ impl Engine {
             };
             pieces.push(BodyPiece { home, blob, range: 0..len, part: None });
         }
-        Ok(self.judge_pieces(&pieces).await?.iter().any(CopyVerdict::is_lost))
+        Ok(self.judge_pieces(&pieces).await?.iter().any(CopyVerdict::is_proven_lost))
     }
 }

@@ -121,7 +121,7 @@ impl OpenLink {
         Ok(())
     }
 
-    /// Refuses while the target has the bytes of a version that was unreadable when a client removed it here.
+    /// Refuses while the target has a version that was unreadable when a client removed it here.
     async fn spare_last_copy(&self, key: &str, name: VersionName) -> Result<(), SendError> {
         for record in self.removals(key, name).await?.iter().filter(|it| it.was_unreadable) {
             let HeadAnswer::Object(stored) = self.look(key, name, record.stamp).await? else {
@@ -130,7 +130,8 @@ impl OpenLink {
             let etag = record.stamp.and_then(|stamp| stamp.etag);
             let is_copy =
                 etag.is_some_and(|etag| stored.content().matches_etag(etag) != Some(false));
-            if is_copy && stored.state() != Some(ReplicaState::Lost) {
+            // Even a copy that the target calls lost stays: its other parts may be whole, and its drives may recover.
+            if is_copy {
                 return Err(SendRefusal::LastCopy.into());
             }
         }

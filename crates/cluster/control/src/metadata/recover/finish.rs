@@ -180,7 +180,7 @@ impl Operation for ListMissing {
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
         let page = control.engine.lost_versions(None, self.from.as_deref()).await?;
         Ok(MissingPage {
-            versions: page.versions.iter().map(Into::into).collect(),
+            versions: page.versions.iter().map(MissingVersion::judged).collect(),
             next: page.next,
         })
     }
@@ -234,12 +234,20 @@ pub async fn finish_recovery(
             await_other_site(place, other, progress).await?;
         }
         progress("looking for versions whose bytes are still missing");
+        let mut in_doubt = 0;
         let mut count = |version: MissingVersion| {
+            in_doubt += u64::from(version.is_in_doubt);
             recovered.missing_versions += 1;
             recovered.missing_bytes += version.bytes;
             on_missing(version)
         };
         list_missing(place, progress, &mut count).await?;
+        if in_doubt > 0 {
+            recovered.obstacles.push(format!(
+                "{} may be intact, on drives that are offline or fail to read. Delete none of them: see `undercroft status`",
+                counted(in_doubt, "missing version", "missing versions")
+            ));
+        }
         ask(place, &ExamineTableBackups, progress).await?;
         Ok::<_, MetadataError>(recovered)
     };

@@ -18,10 +18,20 @@ pub struct MissingVersion {
     pub bytes: u64,
     /// Set when it is deleted, and only snapshots keep it.
     pub is_in_snapshot: bool,
+    /// Set when its drives are offline or fail to read, so that it may be intact.
+    #[serde(default)]
+    pub is_in_doubt: bool,
 }
 
 /// Receives each missing version. An error ends the listing.
 pub type OnMissing<'a> = &'a mut (dyn FnMut(MissingVersion) -> anyhow::Result<()> + Send);
+
+impl MissingVersion {
+    /// As the drives of a running cluster judge it.
+    pub(super) fn judged(lost: &LostVersion) -> Self {
+        Self { is_in_doubt: !lost.loss.verdict.is_proven_lost(), ..lost.into() }
+    }
+}
 
 impl From<&LostVersion> for MissingVersion {
     fn from(lost: &LostVersion) -> Self {
@@ -31,6 +41,7 @@ impl From<&LostVersion> for MissingVersion {
             version: lost.name.to_string(),
             bytes: lost.len,
             is_in_snapshot: lost.is_kept,
+            is_in_doubt: false,
         }
     }
 }
@@ -38,8 +49,9 @@ impl From<&LostVersion> for MissingVersion {
 /// One line. The key is quoted and escaped, because a tenant chose it.
 impl fmt::Display for MissingVersion {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { bucket, key, version, bytes, is_in_snapshot } = self;
+        let Self { bucket, key, version, bytes, is_in_snapshot, is_in_doubt } = self;
         let place = if *is_in_snapshot { ", only in a snapshot" } else { "" };
-        write!(out, "{bucket} {key:?} version {version}, {bytes} bytes{place}")
+        let doubt = if *is_in_doubt { ", may be intact" } else { "" };
+        write!(out, "{bucket} {key:?} version {version}, {bytes} bytes{place}{doubt}")
     }
 }
