@@ -202,7 +202,11 @@ impl StandbyOperator<'_> {
     async fn finish_recoveries(&self) -> Result<(), String> {
         for side in self.pair.sides.iter().filter(|side| side.is_recovering.get()) {
             discard_kept(side).await?;
-            side.run("recover --yes").await?;
+            match side.run("recover --yes").await {
+                // An earlier attempt has reconciled, but without some drives.
+                Err(said) if said.contains("there is no recovery to finish") => {}
+                recovered => drop(recovered?),
+            }
             if !side.run("meta reconcile --yes").await?.contains("reconcile again") {
                 side.is_recovering.set(false);
             }
