@@ -151,11 +151,13 @@ impl StandbyOperator<'_> {
             }
             StandbyJob::LoseBytesOfStandby if self.standby().can_lose_only_bytes() => {
                 self.await_health().await?;
+                self.discard_rescued().await?;
                 pair.lose_bytes(self.standby()).await?;
                 self.switch_over().await
             }
             StandbyJob::LoseBytesInFailover if self.standby().can_lose_only_bytes() => {
                 self.await_health().await?;
+                self.discard_rescued().await?;
                 self.fail_over(FailoverTwist::StandbyLosesBytes).await
             }
             _ => self.switch_over().await,
@@ -416,6 +418,19 @@ impl StandbyOperator<'_> {
         }
         pair.count("a standby keeps the last copy of a deleted object");
         Ok(())
+    }
+
+    /// Frees the buckets that [`Self::find_last_copy`] has recovered, because nothing can heal their bytes.
+    async fn discard_rescued(&self) -> Checked {
+        let standby = self.standby();
+        let discard = async || {
+            for kept in list_kept(standby).await?.iter().filter(|it| it["name"] == it["id"]) {
+                let id = kept["id"].as_str().unwrap_or_default();
+                standby.run(&format!("site discard {id} --yes")).await?;
+            }
+            Ok(())
+        };
+        self.pair.until("for the discarding of rescued buckets", discard).await
     }
 
     async fn end(&self) -> Checked {
