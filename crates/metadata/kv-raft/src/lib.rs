@@ -239,8 +239,12 @@ impl Raft {
             Ok(looks_half) => looks_half,
             Err(error) => return Err(given_up(&shared, error).await),
         };
+        // A minority cannot tell: its replicas may only lag, and may even have been removed. Half of a store answers no
+        // request, so such a process can open and wait for the others.
+        let setup = &shared.setup;
+        let can_tell = setup.options.peers.is_none() || setup.fence.lone_start.is_in_doubt();
         let engine = start(shared);
-        if looks_half {
+        if looks_half && can_tell {
             engine.refuse_half().await?;
         }
         Ok(engine)

@@ -270,3 +270,8 @@ fn a_recovery_gives_up_no_version_because_its_target_has_failed_to_answer() {
 fn a_recovery_gives_up_no_version_because_its_own_drive_fails_to_read() {
     replay_pair(10872);
 }
+
+#[test]
+fn a_machine_starts_although_its_removed_replica_has_only_a_part_of_a_restore() {
+    replay_pair(13316);
+}

@@ -1,6 +1,7 @@
 //! A store that is filled, and whose power fails: what opens is whole, or is refused as half.
 
 use super::super::machine::{Machine, MachineOptions};
+use super::wires::Wires;
 use super::*;
 
 /// More than one proposal holds.
@@ -105,4 +106,22 @@ async fn a_power_cut_in_the_midst_of_the_end_leaves_all_or_nothing() {
             }
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_minority_that_has_only_a_part_of_an_import_opens_and_answers_nothing() {
+    let mut bed = Bed::new(3);
+    let (store, import) = filling(&bed).await;
+    drop(import);
+    close(&store).await;
+    assert!(half(&bed) > 0);
+    bed.options.peers = Some(Arc::new(Wires::default()));
+    for place in &bed.options.places {
+        let options = RaftOptions { places: vec![place.clone()], ..bed.options.clone() };
+        let store = Raft::open(options, Runtime::real()).await.expect("opens");
+        let answer = store.shared.within(Duration::from_millis(200), store.revision()).await;
+        assert!(!matches!(answer, Some(Ok(_))), "{answer:?}");
+        close(&store).await;
+    }
+    is_refused_as_half(Raft::open(bed.options.clone(), Runtime::real()).await);
 }
