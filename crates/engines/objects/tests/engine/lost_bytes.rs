@@ -1,8 +1,13 @@
 //! Versions that lack too many shards are listed, and take only the bytes that their records prove.
 
+use std::io::ErrorKind;
+use std::sync::Arc;
+
 use erasure::Geometry;
 use object_records::object::{Body, Object};
 use objects::*;
+use runtime::Runtime;
+use runtime::disk::{Call, Fault, SimDisk};
 use types::{BucketName, DriveId};
 
 use crate::repair::{Crew, Harm, all_is_whole, blobs};
@@ -167,6 +172,29 @@ async fn open_uploads_with_lost_parts_are_aborted_and_garbage_parts_are_no_loss(
     assert!(left.is_empty(), "{left:?}");
     Crew::of(&world.engine).run("rebalance").await;
     assert_eq!(world.engine.repair_waits().moves, 0, "a garbage part waits for re-encoding");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_upload_outlasts_drives_that_fail_to_read_its_part() {
+    let world = World::new().await;
+    let disk = Arc::new(SimDisk::new(1 << 30, 1));
+    for drive in (1..=DRIVES).map(DriveId::new) {
+        let dir = world.drive_dir(drive);
+        world.carrier.attach(drive, open_drive_on(disk.clone(), &dir, drive, &Runtime::real()));
+    }
+    let content = bytes(PART, 1);
+    world.put("witness", &content).await;
+    let upload = world.begin("open").await;
+    let etag = world.part("open", upload, 1, &content).await.etag;
+
+    disk.inject(Fault { call: Some(Call::Read), after: 0, error: ErrorKind::Other, forever: true });
+    let verdict = lost(&world).await.pop().expect("the witness").loss.verdict;
+    assert!(verdict.is_lost() && !verdict.is_proven_lost(), "{verdict:?}");
+    assert_eq!(world.engine.abort_lost_uploads().await.expect("a count"), 0);
+
+    disk.heal();
+    world.complete("open", upload, &[(1, &etag)]).await.expect("completed");
+    assert_eq!(world.get("open").await, Some(content));
 }
 
 /// Its only object has the same harm in three of its five shards.

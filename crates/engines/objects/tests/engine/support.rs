@@ -14,7 +14,7 @@ use net::{LocalTransport, ShardTransport as _};
 use objects::*;
 use placement::{Drive, DriveRole, DriveTier, Layout};
 use runtime::Runtime;
-use runtime::disk::RealDisk;
+use runtime::disk::{Disk, RealDisk};
 use shards::{Identity, Store, StoreOptions};
 use tempfile::TempDir;
 use tenancy::action::Action;
@@ -36,7 +36,15 @@ pub struct World {
 pub const DRIVES: u64 = 5;
 
 pub fn open_drive(dir: &Path, drive: DriveId, runtime: &Runtime) -> Arc<Store> {
-    let disk = Arc::new(RealDisk);
+    open_drive_on(Arc::new(RealDisk), dir, drive, runtime)
+}
+
+pub fn open_drive_on(
+    disk: Arc<dyn Disk>,
+    dir: &Path,
+    drive: DriveId,
+    runtime: &Runtime,
+) -> Arc<Store> {
     let identity = Identity {
         v: 1,
         cluster: "00".to_owned(),

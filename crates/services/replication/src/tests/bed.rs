@@ -8,7 +8,9 @@ use feed::{DeliveryOutcome, FeedStore, FeedTuning};
 use kv::memory::Memory;
 use kv::{Batch, Kv, control};
 use net::LocalTransport;
+use object_records::name::{self, NameRecord};
 use object_records::object::Object;
+use object_records::{Home, Place, Record as _};
 use objects::*;
 use outbound::{OutboundClient, OutboundOptions};
 use placement::Layout;
@@ -159,6 +161,18 @@ impl Bed {
             reader: None,
         };
         self.engine.delete_object(request).await.is_ok()
+    }
+
+    /// Records that a removed version was unreadable. Without drives, the engine never finds that itself.
+    pub(super) async fn note_unreadable(&self, version: &Written) {
+        let kv = &*self.sink.feeds.kv;
+        let place = Place { home: Home::of(self.sink.link.target.bucket_id), key: &version.key };
+        let key = name::key(place, version.name);
+        let found = kv.get(&key).await.expect("a read").expect("a removal");
+        let record = NameRecord::decode(&found.value).expect("a record");
+        let mut batch = Batch::default();
+        batch.put(key, NameRecord { was_unreadable: true, ..record }.encode());
+        kv::commit_known(kv, self.engine.next_batch_id(), batch).await.expect("a commit");
     }
 
     pub(super) async fn source(&self, version: &Written) -> Object {

@@ -173,6 +173,20 @@ async fn a_copy_that_only_the_targets_records_have_is_not_verified() {
 }
 
 #[tokio::test]
+async fn a_last_copy_stays_even_if_the_target_calls_it_lost() {
+    let bed = Bed::new(TargetKind::Undercroft, TargetLimits::default()).await;
+    let version = bed.put("last", ObjectLock::default()).await;
+    bed.target.keep("last", bed.source(&version).await);
+    assert!(bed.remove(&version).await);
+    bed.note_unreadable(&version).await;
+    for quirk in [None, Some(Quirk::ReportsLoss)] {
+        *bed.target.quirk.lock() = quirk;
+        assert_eq!(bed.deliver(&version, TaskKind::Removed).await, refused(SendRefusal::LastCopy));
+        assert!(bed.target.copy("last").is_some());
+    }
+}
+
+#[tokio::test]
 async fn the_walk_names_each_version_that_is_not_known_to_be_whole() {
     let bed = minio().await;
     let count = 2 * FeedTuning::SMALL.page_entries + 1;

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use http::{HeaderMap, HeaderName, StatusCode};
 use object_records::object::Object;
+use object_records::replica::ReplicaState;
 use object_records::version::VersionNaming;
 use objects::{ObjectLock, RetentionMode, Tags};
 use parking_lot::Mutex;
@@ -35,6 +36,8 @@ pub(super) enum Quirk {
     HidesCopies,
     /// It describes its objects, and its drives have lost their bytes.
     HasNoBytes,
+    /// It says that its drives have lost bytes of each object.
+    ReportsLoss,
 }
 
 fn denied() -> S3Error {
@@ -63,6 +66,10 @@ impl MemoryTarget {
 
     pub(super) fn copy(&self, key: &str) -> Option<Object> {
         self.versions(key).pop()
+    }
+
+    pub(super) fn keep(&self, key: &str, copy: Object) {
+        self.copies.lock().entry(key.to_owned()).or_default().push(copy);
     }
 
     /// Oldest first.
@@ -121,6 +128,9 @@ impl MemoryTarget {
         let mut add = |name: &str, value: String| fields.push((name.to_owned(), value));
         if !self.has(Quirk::GivesNoIds) {
             add("x-amz-version-id", id_of(copy));
+        }
+        if self.has(Quirk::ReportsLoss) {
+            add(ReplicaState::HEADER, ReplicaState::Lost.as_str().to_owned());
         }
         if let Some(kind) = &copy.headers.content_type {
             add("content-type", kind.clone());
@@ -205,7 +215,7 @@ impl TargetStore for MemoryTarget {
         }
         let etag = copy.etag.to_text();
         let headers = self.describe(&copy);
-        self.copies.lock().entry(upload.write.key.to_owned()).or_default().push(copy);
+        self.keep(upload.write.key, copy);
         Ok(Some(UploadReceipt { headers, sent_etag: etag.clone(), etag, dropped: Vec::new() }))
     }
 

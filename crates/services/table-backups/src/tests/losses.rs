@@ -62,6 +62,31 @@ async fn a_restore_that_meets_a_lost_file_ends() {
 }
 
 #[tokio::test]
+async fn a_drive_that_fails_to_read_condemns_no_backup() {
+    let bed = TestBed::new().await;
+    // Only a shard in a file of its own is read when the drive is asked for it.
+    let dice = SimEntropy::new(1);
+    let long_id = |_| String::from_iter((0..100).map(|_| dice.nonzero_u64().to_string()));
+    let ids = Vec::from_iter((0..800).map(long_id));
+    bed.create_table("huge", &Vec::from_iter(ids.iter().map(String::as_str))).await;
+    let backup = back_up(&bed, "huge").await;
+    let error = ErrorKind::Other;
+    bed.disk.inject(Fault { call: Some(Call::Read), after: 0, error, forever: true });
+
+    let store = bed.backups.find_store(backup.table.owner).await.unwrap().unwrap();
+    let file = store.unreadable_files().await.unwrap().pop().unwrap();
+    assert!(file.loss.verdict.is_lost());
+    assert!(store.read(&file.key).await.unwrap_err().permanent().is_none());
+    bed.backups.examine_backups().await.unwrap();
+    assert!(!bed.current(&backup).await.is_lost);
+
+    bed.disk.heal();
+    bed.restore("huge", Some(&backup), "copy").await.unwrap();
+    bed.run_jobs().await;
+    assert!(bed.serves("copy", &ids[0]).await);
+}
+
+#[tokio::test]
 async fn full_drives_refuse_only_the_deletion_whose_last_backup_needs_them() {
     let bed = TestBed::keeping_free(DRIVE_BYTES).await;
     create_large_table(&bed).await;
