@@ -275,3 +275,8 @@ fn a_recovery_gives_up_no_version_because_its_own_drive_fails_to_read() {
 fn a_machine_starts_although_its_removed_replica_has_only_a_part_of_a_restore() {
     replay_pair(13316);
 }
+
+#[test]
+fn a_drive_that_is_mounted_again_between_two_looks_is_opened_anew() {
+    replay_pair(14826);
+}
