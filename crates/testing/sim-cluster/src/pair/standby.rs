@@ -249,6 +249,14 @@ impl StandbyOperator<'_> {
                     status => Err(status.to_string()),
                 };
                 pair.until("for the new primary", leads).await?;
+                // Only the end of the command names what has come to stay behind since its question.
+                let waiting = async || match self.primary().ask("/v1/site").await {
+                    status if status["pair"]["role"] == "standby" => {
+                        Ok(status["pair"]["waiting_at_standby"].to_string())
+                    }
+                    status => Err(status.to_string()),
+                };
+                self.heed(&pair.until("for the list of what waits", waiting).await?, &mut scan);
             }
         }
         pair.count("the sites switch over");
