@@ -277,6 +277,6 @@ fn a_machine_starts_although_its_removed_replica_has_only_a_part_of_a_restore() 
 }
 
 #[test]
-fn a_drive_that_is_mounted_again_between_two_looks_is_opened_anew() {
+fn the_server_reopens_a_drive_that_is_remounted_between_two_probes() {
     replay_pair(14826);
 }

@@ -44,7 +44,7 @@ fn is_at(file: &fs::File, path: &Path) -> io::Result<bool> {
             return if is_gone.contains(&error.kind()) { Ok(false) } else { Err(error) };
         }
     };
-    // XFS fails every call on the files of a disk that was pulled. If the name answers, it belongs to a newer mount.
+    // After a disk is pulled, XFS fails `fstat` on its open files. The path still resolves, so it is on a newer mount.
     let Ok(held) = file.metadata() else { return Ok(false) };
     Ok((held.dev(), held.ino()) == (named.dev(), named.ino()))
 }

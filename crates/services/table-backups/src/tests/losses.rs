@@ -64,7 +64,7 @@ async fn a_restore_that_meets_a_lost_file_ends() {
 #[tokio::test]
 async fn a_drive_that_fails_to_read_condemns_no_backup() {
     let bed = TestBed::new().await;
-    // Only a shard in a file of its own is read when the drive is asked for it.
+    // The backup must be large: a presence check reads a large shard's header, but finds a small one in the index.
     let dice = SimEntropy::new(1);
     let long_id = |_| String::from_iter((0..100).map(|_| dice.nonzero_u64().to_string()));
     let ids = Vec::from_iter((0..800).map(long_id));

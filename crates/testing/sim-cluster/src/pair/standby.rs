@@ -249,7 +249,7 @@ impl StandbyOperator<'_> {
                     status => Err(status.to_string()),
                 };
                 pair.until("for the new primary", leads).await?;
-                // Only the end of the command names what has come to stay behind since its question.
+                // The interrupted command has not printed its final list of what stays behind, so read the status.
                 let waiting = async || match self.primary().ask("/v1/site").await {
                     status if status["pair"]["role"] == "standby" => {
                         Ok(status["pair"]["waiting_at_standby"].to_string())
