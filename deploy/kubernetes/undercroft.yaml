@@ -1,4 +1,4 @@
-# Four nodes with a drive each; they need the Secret "undercroft" (docs/start/containers.md). Rendered from the chart:
+# Four nodes with a drive each; they need the Secret "undercroft" (docs/start/kubernetes.md). Rendered from the chart:
 # helm template undercroft deploy/helm/undercroft --set existingSecret=undercroft
 ---
 apiVersion: policy/v1

@@ -15,7 +15,7 @@ drainedTo: 0
 # An update replaces only the pods from this number on. Lower it step by step to wait for repair after each pod.
 updatePartition: 0
 
-# Kubernetes forbids changes of a StatefulSet's claims: docs/start/containers.md has the steps for adding drives.
+# Kubernetes forbids changes of a StatefulSet's claims: docs/start/kubernetes.md has the steps for adding drives.
 drives:
   # Volumes for each pod.
   count: 1
