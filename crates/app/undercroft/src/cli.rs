@@ -61,6 +61,11 @@ pub(crate) enum Command {
     ///
     /// Its drives must be empty, or former drives of that cluster. Afterwards, start it with `serve`.
     Join(JoinArgs),
+    /// Keep a container running without a server.
+    ///
+    /// It opens no file and no port, and ends on SIGTERM. Use it as the container's command while you run commands
+    /// that need a stopped machine, such as `meta restore`. See docs/start/kubernetes.md.
+    Idle,
     /// Show the cluster's health and the progress of repair.
     Status(StatusArgs),
     /// Test whether the local server is ready.

@@ -98,6 +98,7 @@ fn run(mut command: Command, resolved: &ResolvedSettings) -> anyhow::Result<Exit
             let config = ServerConfig::init(args)?;
             run_server(|service| server::run(config, traces, service))?;
         }
+        Command::Idle => process::single_thread()?.block_on(signals::idle())?,
         Command::Check(args) => return Ok(check::run(args)),
         Command::Doctor(args) => return args.run(),
         Command::Meta(command) => return meta::run(command),

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::Context as _;
 use runtime::Clock;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::AbortHandle;
@@ -72,6 +73,17 @@ pub(crate) fn guard_start(shares_process: bool) -> std::io::Result<Option<AbortH
         exit(IMPATIENT);
     });
     Ok(Some(task.abort_handle()))
+}
+
+/// `idle`: waits for SIGTERM or SIGINT. The image has no `sleep`, and Kubernetes runs commands only in a running container.
+///
+/// # Errors
+/// When the handlers cannot be installed.
+pub(crate) async fn idle() -> anyhow::Result<()> {
+    let mut signals = Signals::listen().context("signals cannot be received")?;
+    eprintln!("No server runs in this container. It waits for SIGTERM.");
+    signals.next().await;
+    Ok(())
 }
 
 fn exit(code: i32) -> ! {

@@ -37,6 +37,8 @@ pub struct ClusterForming<'a> {
     pub urls: &'a [NodeAddress],
     /// Needed only while this machine is empty.
     pub secret: Option<&'a JoinSecret>,
+    /// Whether this machine may create the cluster.
+    pub founding: ClusterFounding,
     /// This machine's address and roles.
     pub reach: &'a Reach,
     /// Its drives.
@@ -49,6 +51,27 @@ pub struct ClusterForming<'a> {
     pub disk: &'a Arc<dyn Disk>,
     /// Clock and entropy.
     pub runtime: &'a Runtime,
+}
+
+/// Whether the first machine creates a new cluster when all machines are empty.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClusterFounding {
+    /// It creates one.
+    Allowed,
+    /// It refuses to start. It may still bring a store, such as one that `recover` has written.
+    Forbidden,
+}
+
+impl ClusterFounding {
+    fn check(self) -> anyhow::Result<()> {
+        anyhow::ensure!(
+            self == Self::Allowed,
+            "all machines of --join are empty, and --join-only forbids a new cluster. Nothing was changed. Mount the \
+             cluster's drives, or run `undercroft recover` with a backup on this machine. For a new, empty cluster, \
+             start without --join-only"
+        );
+        Ok(())
+    }
 }
 
 /// A peer's authenticated standing, or the reason why there is none.
@@ -87,7 +110,7 @@ impl ClusterForming<'_> {
             return if *founder == self.reach.url { Ok(()) } else { Err(error) };
         }
         if self.peers().next().is_none() {
-            return Ok(());
+            return self.founding.check();
         }
         // The start would refuse the flag later, and the join would leave a machine that never serves.
         anyhow::ensure!(
@@ -146,6 +169,7 @@ impl ClusterForming<'_> {
             let answers: Vec<PeerAnswer<'_>> = self.peers().zip(standings).collect();
             let why = match next_step(&self.reach.url, founder, &answers) {
                 NextStep::Found => {
+                    self.founding.check()?;
                     tracing::info!("all machines of --join are empty: founding the cluster");
                     return Ok(());
                 }
@@ -362,6 +386,7 @@ mod tests {
         let forming = ClusterForming {
             urls: &urls,
             secret: None,
+            founding: ClusterFounding::Allowed,
             reach: &reach,
             data: &data,
             accept_empty: &data,
@@ -371,6 +396,36 @@ mod tests {
         };
         let refusal = forming.run().await.expect_err("refused").to_string();
         assert!(refusal.contains("no lost drive was there"), "{refusal}");
+    }
+
+    #[tokio::test]
+    async fn join_only_refuses_an_empty_founder_and_admits_one_that_brings_a_store() {
+        let [url, ..] = urls();
+        let reach = Reach {
+            url: url.clone(),
+            listen: None,
+            zone: String::new(),
+            roles: crate::node::everything(),
+            is_ephemeral: false,
+        };
+        let root = soak::scratch();
+        let meta = root.path().join("meta");
+        let disk: Arc<dyn Disk> = Arc::new(runtime::disk::RealDisk);
+        let forming = ClusterForming {
+            urls: &[url],
+            secret: None,
+            founding: ClusterFounding::Forbidden,
+            reach: &reach,
+            data: &[root.path().join("drive")],
+            accept_empty: &[],
+            meta: &meta,
+            disk: &disk,
+            runtime: &Runtime::real(),
+        };
+        let refusal = forming.run().await.expect_err("refused").to_string();
+        assert!(refusal.contains("--join-only forbids a new cluster"), "{refusal}");
+        disk.create_dir_all(&single_dir(&meta)).expect("a directory");
+        forming.run().await.expect("the start goes on");
     }
 
     #[test]

@@ -5,7 +5,7 @@ pub(crate) const STORE_HEADING: &str = "Choosing the store";
 
 /// Each heading with its commands.
 pub(super) const COMMANDS: &[(&str, &[&str])] = &[
-    ("Run a server", &["dev", "serve", "server", "init", "join", "config"]),
+    ("Run a server", &["dev", "serve", "server", "init", "join", "idle", "config"]),
     ("Set up from a file", &["apply", "export"]),
     (
         "Monitor and diagnose",

@@ -73,6 +73,12 @@ pub(crate) struct ServeArgs {
         value_parser = secret
     )]
     pub(crate) join_secret: Option<Secret>,
+    /// With --join, never create a new cluster.
+    ///
+    /// If all machines are empty, the first one exits instead. Set it while you recover a cluster, so that a failed
+    /// recovery does not end in an empty one.
+    #[arg(long, env = "UNDERCROFT_JOIN_ONLY", hide_short_help = true)]
+    pub(crate) join_only: bool,
     /// Trust and call this member of the cluster at the start.
     ///
     /// Only a machine that knows none of the running ones needs it, for one start. `node list` shows the ids and the URLs.

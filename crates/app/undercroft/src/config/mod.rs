@@ -12,6 +12,7 @@ use anyhow::bail;
 use api_admin::MetricsHandle;
 use commands::places::{absolute, keyring_at};
 use erasure::Geometry;
+use host::forming::ClusterFounding;
 use host::home::HomePaths;
 use host::limits::MachineLimits;
 use host::memory::MemoryBudget;
@@ -71,6 +72,8 @@ pub(crate) struct ServerConfig {
     pub(crate) join: Vec<NodeAddress>,
     /// See [`ServeArgs::join_secret`].
     pub(crate) join_secret: Option<JoinSecret>,
+    /// See [`ServeArgs::join_only`].
+    pub(crate) founding: ClusterFounding,
     /// See [`ServeArgs::peer`].
     pub(crate) peers: Vec<IntroducedPeer>,
     /// What people said of this machine.
@@ -197,6 +200,13 @@ impl ServerConfig {
                 "--join needs --node-url, the address at which the other machines reach this one"
             );
         }
+        if args.join_only {
+            anyhow::ensure!(
+                !args.join.is_empty(),
+                "--join-only needs --join, the machines of the cluster"
+            );
+            config.founding = ClusterFounding::Forbidden;
+        }
         let secret = args.join_secret.map_or(Ok(None), |text| JoinSecret::parse(text.expose()))?;
         config.join = args.join;
         config.join_secret = secret;
@@ -308,6 +318,7 @@ impl ServerConfig {
             reach: None,
             join: Vec::new(),
             join_secret: None,
+            founding: ClusterFounding::Allowed,
             peers: Vec::new(),
             named: Named { id: None, speaks: server.speaks },
             geometry: None,

@@ -218,7 +218,10 @@ async fn form_cluster(
     };
     let (urls, secret) = (&config.join, config.join_secret.as_ref());
     let meta = &config.meta;
-    ClusterForming { urls, secret, reach, data, accept_empty, meta, disk, runtime }.run().await?;
+    let founding = config.founding;
+    ClusterForming { urls, secret, founding, reach, data, accept_empty, meta, disk, runtime }
+        .run()
+        .await?;
     files.reload()
 }
 
