@@ -1,6 +1,7 @@
 # Four nodes with a drive each; they need the Secret "undercroft" (docs/start/kubernetes.md). Rendered from the chart:
 # helm template undercroft deploy/helm/undercroft --set existingSecret=undercroft
 ---
+# Source: undercroft/templates/poddisruptionbudget.yaml
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -16,6 +17,7 @@ spec:
       app.kubernetes.io/instance: "undercroft"
 
 ---
+# Source: undercroft/templates/services.yaml
 # For clients. It leaves out the admin port, which serves health and metrics without credentials.
 apiVersion: v1
 kind: Service
@@ -34,6 +36,7 @@ spec:
     - {name: tables, port: 8000, targetPort: tables}
     - {name: console, port: 9002, targetPort: console}
 ---
+# Source: undercroft/templates/services.yaml
 # Gives each pod its name.
 apiVersion: v1
 kind: Service
@@ -55,6 +58,7 @@ spec:
     - {name: admin, port: 9001, targetPort: admin}
 
 ---
+# Source: undercroft/templates/statefulset.yaml
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -78,8 +82,8 @@ spec:
   template:
     metadata:
       labels:
+        app.kubernetes.io/instance: undercroft
         app.kubernetes.io/name: undercroft
-        app.kubernetes.io/instance: "undercroft"
     spec:
       # The variables of a Service named undercroft would look like settings.
       enableServiceLinks: false
@@ -108,33 +112,59 @@ spec:
           args: [serve]
           env:
             - name: POD_NAME
-              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.name
             - name: POD_NAMESPACE
-              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.namespace
             - name: UNDERCROFT_DATA
               value: /data
             - name: UNDERCROFT_NODE_URL
               value: grpc://$(POD_NAME).undercroft-nodes.$(POD_NAMESPACE).svc.cluster.local:7400
             - name: UNDERCROFT_JOIN
               value: grpc://undercroft-0.undercroft-nodes.$(POD_NAMESPACE).svc.cluster.local:7400,grpc://undercroft-1.undercroft-nodes.$(POD_NAMESPACE).svc.cluster.local:7400,grpc://undercroft-2.undercroft-nodes.$(POD_NAMESPACE).svc.cluster.local:7400,grpc://undercroft-3.undercroft-nodes.$(POD_NAMESPACE).svc.cluster.local:7400
+            - name: UNDERCROFT_JOIN_ONLY
+              valueFrom:
+                configMapKeyRef:
+                  key: join-only
+                  name: undercroft-maintenance
+                  optional: true
             - name: UNDERCROFT_ADMIN_LISTEN
-              value: "0.0.0.0:9001"
+              value: 0.0.0.0:9001
             - name: UNDERCROFT_NODE_LISTEN
-              value: "0.0.0.0:7400"
+              value: 0.0.0.0:7400
             - name: UNDERCROFT_S3_LISTEN
-              value: "0.0.0.0:9000"
+              value: 0.0.0.0:9000
             - name: UNDERCROFT_TABLES_LISTEN
-              value: "0.0.0.0:8000"
+              value: 0.0.0.0:8000
             - name: UNDERCROFT_CONSOLE_LISTEN
-              value: "0.0.0.0:9002"
+              value: 0.0.0.0:9002
             - name: UNDERCROFT_ACCESS_KEY_ID
-              valueFrom: {secretKeyRef: {name: "undercroft", key: access-key-id, optional: false}}
+              valueFrom:
+                secretKeyRef:
+                  key: access-key-id
+                  name: undercroft
+                  optional: false
             - name: UNDERCROFT_ADMIN_TOKEN
-              valueFrom: {secretKeyRef: {name: "undercroft", key: admin-token, optional: true}}
+              valueFrom:
+                secretKeyRef:
+                  key: admin-token
+                  name: undercroft
+                  optional: true
             - name: UNDERCROFT_JOIN_SECRET
-              valueFrom: {secretKeyRef: {name: "undercroft", key: join-secret, optional: true}}
+              valueFrom:
+                secretKeyRef:
+                  key: join-secret
+                  name: undercroft
+                  optional: true
             - name: UNDERCROFT_SECRET_ACCESS_KEY
-              valueFrom: {secretKeyRef: {name: "undercroft", key: secret-access-key, optional: false}}
+              valueFrom:
+                secretKeyRef:
+                  key: secret-access-key
+                  name: undercroft
+                  optional: false
           ports:
             - {name: s3, containerPort: 9000}
             - {name: tables, containerPort: 8000}

@@ -1,3 +1,5 @@
+# docs/reference/chart.md describes these values.
+
 # Required: the name of a Secret with the keys access-key-id, secret-access-key and join-secret, and optionally admin-token.
 existingSecret: ""
 
@@ -14,6 +16,9 @@ replicas: 4
 drainedTo: 0
 # An update replaces only the pods from this number on. Lower it step by step to wait for repair after each pod.
 updatePartition: 0
+# The steps of a restore or a recovery, as in docs/start/kubernetes.md. With `stopped`, the storage pods run without servers
+# and take `kubectl exec`. With `closed`, the servers run. Both keep clients out and stop the gateways.
+maintenance: none
 
 # Kubernetes forbids changes of a StatefulSet's claims: docs/start/kubernetes.md has the steps for adding drives.
 drives:
@@ -51,7 +56,7 @@ setup: {}
 
 # Settings by their names in docs/reference/settings.md, such as {region: eu-central-1, domain: [s3.example.com]}.
 settings: {}
-# Further variables, such as UNDERCROFT_METADATA from a Secret.
+# Further variables, such as UNDERCROFT_METADATA from a Secret. They override the chart's own.
 extraEnv: []
 # Further volumes of the pod and their mounts, for the files that settings name: tokens, passwords, certificates, a keyring.
 extraVolumes: []
@@ -120,7 +125,7 @@ podSecurityContext:
   runAsUser: 65532
   runAsGroup: 65532
   fsGroup: 65532
-  # The default policy would open the key files to the group at each mount, and the server refuses such files.
+  # The default policy would open the key files to the group at each mount.
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile:
     type: RuntimeDefault

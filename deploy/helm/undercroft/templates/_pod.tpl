@@ -22,6 +22,75 @@ The order of precedence is gateways.settings, settings, and what follows from th
 {{- toJson $all -}}
 {{- end -}}
 
+{{/* The chart's own variables of a pod. Takes `root`, `isGateway` and `hasSetup`. */}}
+{{- define "undercroft.variables" -}}
+{{- $root := .root -}}
+{{- $values := $root.Values -}}
+{{- $isGateway := .isGateway -}}
+{{- $settings := include "undercroft.settings" . | fromJson -}}
+- name: POD_NAME
+  valueFrom: {fieldRef: {fieldPath: metadata.name}}
+- name: POD_NAMESPACE
+  valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+{{- if $isGateway }}
+- name: UNDERCROFT_EPHEMERAL
+  value: "true"
+- name: UNDERCROFT_META
+  value: /data/meta
+# The server puts the pod's address in place of this host.
+- name: UNDERCROFT_NODE_URL
+  value: "grpc://{{ $values.listenAddress }}:7400"
+{{- else }}
+- name: UNDERCROFT_DATA
+  value: /{{ include "undercroft.drives" $root | replace " " ",/" }}
+- name: UNDERCROFT_NODE_URL
+  value: grpc://$(POD_NAME){{ include "undercroft.urlSuffix" $root }}
+{{- end }}
+- name: UNDERCROFT_JOIN
+  value: {{ include "undercroft.nodeUrls" $root }}
+{{- if not $isGateway }}
+# The ConfigMap exists only during a maintenance. A variable in the template would restart all pods at its end.
+- name: UNDERCROFT_JOIN_ONLY
+  valueFrom: {configMapKeyRef: {name: {{ include "undercroft.name" $root }}-maintenance, key: join-only, optional: true}}
+{{- end }}
+{{- if (default dict $values.zones).enabled }}
+- name: UNDERCROFT_ZONE
+  valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+{{- end }}
+{{- range $name, $port := dict "S3" 9000 "TABLES" 8000 "ADMIN" 9001 "NODE" 7400 }}
+- name: UNDERCROFT_{{ $name }}_LISTEN
+  value: "{{ $values.listenAddress }}:{{ $port }}"
+{{- end }}
+{{- if not (hasKey $settings "console-listen") }}
+- name: UNDERCROFT_CONSOLE_LISTEN
+  value: "{{ $values.listenAddress }}:9002"
+{{- end }}
+{{- range $key, $optional := dict "access-key-id" false "secret-access-key" false "join-secret" (not $isGateway) "admin-token" true }}
+- name: UNDERCROFT_{{ $key | upper | replace "-" "_" }}
+  valueFrom: {secretKeyRef: {name: {{ quote $values.existingSecret }}, key: {{ $key }}, optional: {{ $optional }}}}
+{{- end }}
+{{- if $values.tls.existingSecret }}
+- name: UNDERCROFT_TLS_CERT
+  value: /tls/tls.crt
+- name: UNDERCROFT_TLS_KEY
+  value: /tls/tls.key
+{{- end }}
+{{- if .hasSetup }}
+- name: UNDERCROFT_SETUP
+  value: /setup/setup.json
+{{- end }}
+{{- range $name, $value := $settings }}
+- name: UNDERCROFT_{{ $name | upper | replace "-" "_" }}
+  {{- if kindIs "slice" $value }}
+  value: {{ join "," $value | quote }}
+  {{- else if kindIs "string" $value }}
+  value: {{ quote $value }}
+  {{- else }}
+  value: {{ toJson $value | quote }}
+  {{- end }}
+{{- end }}
+{{- end -}}
+
 {{/* The template of a storage pod or of a gateway. Takes `root` and `isGateway`. */}}
 {{- define "undercroft.pod" -}}
 {{- $root := .root -}}
@@ -30,9 +99,11 @@ The order of precedence is gateways.settings, settings, and what follows from th
 {{- $gateways := default dict $values.gateways -}}
 {{- $zones := default dict $values.zones -}}
 {{- $labels := include (ternary "undercroft.gatewayLabels" "undercroft.labels" $isGateway) $root | fromYaml -}}
-{{- $settings := include "undercroft.settings" . | fromJson -}}
 {{- $drives := ternary (list "data") (include "undercroft.drives" $root | splitList " ") $isGateway -}}
 {{- $tls := $values.tls.existingSecret -}}
+{{- $isStopped := and (eq (include "undercroft.maintenance" $root) "stopped") (not $isGateway) -}}
+{{- $hasOwnTmp := not $isGateway -}}
+{{- range $values.extraVolumeMounts }}{{ if eq (clean .mountPath) "/tmp" }}{{ $hasOwnTmp = false }}{{ end }}{{ end -}}
 {{- /* Where there are gateways, they apply the set-up, so that a change of it restarts no storage pod. */ -}}
 {{- $setup := dict -}}
 {{- if and $values.setup (eq $isGateway (not (empty $gateways.enabled))) -}}
@@ -91,66 +162,18 @@ spec:
     - name: undercroft
       image: {{ printf "%s:%s" $values.image.repository (default $root.Chart.AppVersion $values.image.tag) | quote }}
       imagePullPolicy: {{ $values.image.pullPolicy }}
-      args: [serve]
+      args: [{{ ternary "idle" "serve" $isStopped }}]
       env:
-        - name: POD_NAME
-          valueFrom: {fieldRef: {fieldPath: metadata.name}}
-        - name: POD_NAMESPACE
-          valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
-        {{- if $isGateway }}
-        - name: UNDERCROFT_EPHEMERAL
-          value: "true"
-        - name: UNDERCROFT_META
-          value: /data/meta
-        # The server puts the pod's address in place of this host.
-        - name: UNDERCROFT_NODE_URL
-          value: "grpc://{{ $values.listenAddress }}:7400"
-        {{- else }}
-        - name: UNDERCROFT_DATA
-          value: /{{ join ",/" $drives }}
-        - name: UNDERCROFT_NODE_URL
-          value: grpc://$(POD_NAME){{ include "undercroft.urlSuffix" $root }}
+        {{- /* An extra variable takes the place of the chart's, because a server-side apply refuses a repeated name. */}}
+        {{- $names := list }}
+        {{- $variables := dict }}
+        {{- $own := include "undercroft.variables" (dict "root" $root "isGateway" $isGateway "hasSetup" $setup) | fromYamlArray }}
+        {{- range concat $own (default list $values.extraEnv) }}
+        {{- $names = append $names .name }}
+        {{- $_ := set $variables .name . }}
         {{- end }}
-        - name: UNDERCROFT_JOIN
-          value: {{ include "undercroft.nodeUrls" $root }}
-        {{- if $zones.enabled }}
-        - name: UNDERCROFT_ZONE
-          valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
-        {{- end }}
-        {{- range $name, $port := dict "S3" 9000 "TABLES" 8000 "ADMIN" 9001 "NODE" 7400 }}
-        - name: UNDERCROFT_{{ $name }}_LISTEN
-          value: "{{ $values.listenAddress }}:{{ $port }}"
-        {{- end }}
-        {{- if not (hasKey $settings "console-listen") }}
-        - name: UNDERCROFT_CONSOLE_LISTEN
-          value: "{{ $values.listenAddress }}:9002"
-        {{- end }}
-        {{- range $key, $optional := dict "access-key-id" false "secret-access-key" false "join-secret" (not $isGateway) "admin-token" true }}
-        - name: UNDERCROFT_{{ $key | upper | replace "-" "_" }}
-          valueFrom: {secretKeyRef: {name: {{ quote $values.existingSecret }}, key: {{ $key }}, optional: {{ $optional }}}}
-        {{- end }}
-        {{- if $tls }}
-        - name: UNDERCROFT_TLS_CERT
-          value: /tls/tls.crt
-        - name: UNDERCROFT_TLS_KEY
-          value: /tls/tls.key
-        {{- end }}
-        {{- if $setup }}
-        - name: UNDERCROFT_SETUP
-          value: /setup/setup.json
-        {{- end }}
-        {{- range $name, $value := $settings }}
-        - name: UNDERCROFT_{{ $name | upper | replace "-" "_" }}
-          {{- if kindIs "slice" $value }}
-          value: {{ join "," $value | quote }}
-          {{- else if kindIs "string" $value }}
-          value: {{ quote $value }}
-          {{- else }}
-          value: {{ toJson $value | quote }}
-          {{- end }}
-        {{- end }}
-        {{- with $values.extraEnv }}
-        {{- toYaml . | nindent 8 }}
+        {{- range uniq $names }}
+        {{- list (get $variables .) | toYaml | nindent 8 }}
         {{- end }}
       ports:
         - {name: s3, containerPort: 9000}
@@ -158,6 +181,7 @@ spec:
         - {name: admin, containerPort: 9001}
         - {name: console, containerPort: 9002}
         - {name: nodes, containerPort: 7400}
+      {{- if not $isStopped }}
       # /livez answers while the pod waits for the others, so the wait causes no restart.
       startupProbe:
         {{- include "undercroft.probe" (dict "path" "/livez" "tls" $tls) | nindent 8 }}
@@ -179,6 +203,7 @@ spec:
       lifecycle:
         preStop:
           sleep: {seconds: 5}
+      {{- end }}
       resources:
         {{- toYaml (or (and $isGateway $gateways.resources) $values.resources) | nindent 8 }}
       securityContext:
@@ -190,8 +215,11 @@ spec:
         {{- range $drives }}
         - {name: {{ . }}, mountPath: /{{ . }}}
         {{- end }}
-        {{- if not $isGateway }}
+        {{- if $hasOwnTmp }}
         - {name: tmp, mountPath: /tmp}
+        {{- end }}
+        {{- if $isStopped }}
+        - {name: recovery, mountPath: /recovery, readOnly: true}
         {{- end }}
         {{- if $tls }}
         - {name: tls, mountPath: /tls, readOnly: true}
@@ -207,10 +235,16 @@ spec:
     # In memory, so that the gateway's copy of the keyring is not stored on the host.
     - name: data
       emptyDir: {medium: Memory, sizeLimit: 64Mi}
-    {{- else }}
+    {{- end }}
+    {{- if $hasOwnTmp }}
     # On disk, because a restore decrypts its backup there.
     - name: tmp
       emptyDir: {}
+    {{- end }}
+    {{- if $isStopped }}
+    # The files that a restore or a recovery needs besides the backup, such as the saved keyring.
+    - name: recovery
+      secret: {secretName: {{ include "undercroft.name" $root }}-recovery, optional: true, defaultMode: 288}
     {{- end }}
     {{- if $tls }}
     - name: tls

@@ -8,7 +8,7 @@ metadata:
   labels:
     {{- include "undercroft.gatewayLabels" . | nindent 4 }}
 spec:
-  replicas: {{ $replicas }}
+  replicas: {{ if include "undercroft.maintenance" . }}0{{ else }}{{ $replicas }}{{ end }}
   # A gateway stops only after its successor has been ready for a while.
   minReadySeconds: 10
   strategy:

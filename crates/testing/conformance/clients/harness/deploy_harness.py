@@ -192,6 +192,8 @@ def chart_pod(workload: dict[str, Any], ordinal: int, documents: list[dict[str, 
         source = entry.get("valueFrom", {})
         if "fieldRef" in source:
             env[entry["name"]] = fields[source["fieldRef"]["fieldPath"]]
+        elif "configMapKeyRef" in source:
+            assert source["configMapKeyRef"]["optional"], entry
         elif "secretKeyRef" not in source:
             env[entry["name"]] = re.sub(r"\$\((\w+)\)", lambda use: env[use[1]], entry["value"])
         elif source["secretKeyRef"]["key"] in SECRETS or not source["secretKeyRef"]["optional"]:
