@@ -105,7 +105,7 @@ pub(crate) enum Command {
     ///
     /// Run it with the backup on one stopped machine, whose drives may be empty or old. Start that machine, join the
     /// others, and run it again without the backup: objects then return from old drives and replication targets.
-    /// Exits with 1 if some do not. See docs/operate/recover.md.
+    /// Exits with 1 if some do not. See docs/operate/restore.md.
     Recover(commands::recover::RecoverArgs),
     /// Print the admin token or the root access key.
     ///

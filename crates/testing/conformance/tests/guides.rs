@@ -1,38 +1,35 @@
 //! The commands of the manual's guides work as they are printed: see `clients/suites/operate/guides`.
 
-fn follow(page: &str) {
-    conformance::run_model(
-        "suites.operate.guides",
-        &[&format!("{}/../../../docs/{page}", env!("CARGO_MANIFEST_DIR"))],
-    );
+fn follow(guide: &str) {
+    conformance::run_model("suites.operate.guides", &[guide]);
 }
 
 #[test]
 fn getting_started_works_as_printed() {
     soak::needs!(Python);
-    follow("start/getting-started.md");
+    follow("getting-started");
 }
 
 #[test]
 fn replacing_a_drive_and_a_machine_works_as_printed() {
     soak::needs!(Python);
-    follow("operate/replace.md");
+    follow("replace");
 }
 
 #[test]
 fn backup_and_restore_work_as_printed() {
     soak::needs!(Python);
-    follow("operate/backup-restore.md");
+    follow("restore-in-place");
 }
 
 #[test]
 fn a_lost_site_is_recovered_as_printed() {
     soak::needs!(Python);
-    follow("operate/recover.md");
+    follow("rebuild-a-site");
 }
 
 #[test]
 fn an_application_outlives_its_site_as_printed() {
     soak::needs!(Python);
-    follow("operate/standby.md");
+    follow("standby");
 }

@@ -1,4 +1,4 @@
-//! The procedure of docs/operate/backup-restore.md, after drives and machines have changed since the backup.
+//! The procedure of docs/operate/restore.md, after drives and machines have changed since the backup.
 #![allow(clippy::disallowed_methods)] // A test has a clock, threads and files of its own.
 
 use std::time::{Duration, Instant};

@@ -43,7 +43,7 @@ pub enum MetaCommand {
     Backup(BackupArgs),
     /// Restore metadata from a backup or one replica.
     ///
-    /// Stop all machines first, then run it on one of them. See docs/operate/backup-restore.md.
+    /// Stop all machines first, then run it on one of them. See docs/operate/restore.md.
     Restore(RestoreArgs),
     /// Verify records, references and counters.
     ///

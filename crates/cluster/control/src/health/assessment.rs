@@ -95,7 +95,7 @@ pub fn assess(report: &Report) -> Assessment {
 }
 
 const NO_MAJORITY: &str = "the metadata needs a quorum, a majority of its replicas: bring their machines and drives back \
-     online. If they are permanently lost, see docs/operate/backup-restore.md";
+     online. If they are permanently lost, see docs/operate/restore.md";
 
 /// While this one rests, nothing that was lost is made again.
 const REPAIR: &str = "repair";
@@ -492,13 +492,13 @@ mod tests {
     }
 
     #[test]
-    fn the_upgrade_guide_quotes_the_problem_that_blobs_of_an_older_release_cause() {
+    fn the_release_notes_quote_the_problem_that_blobs_of_an_older_release_cause() {
         const QUOTE: &str = "would not survive the loss of one machine until rebalancing";
         let mut report = cluster(3, 4);
         report.redundancy.exposure[0].by_default = 3;
         let problems = assess(&report).problems;
         assert!(matches!(&problems[..], [only] if only.contains(QUOTE)), "{problems:?}");
-        assert!(include_str!("../../../../../docs/operate/upgrade.md").contains(QUOTE));
+        assert!(include_str!("../../../../../docs/releases/0.3.md").contains(QUOTE));
     }
 
     #[test]

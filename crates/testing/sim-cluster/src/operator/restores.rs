@@ -1,4 +1,4 @@
-//! Backups under load, and restores as docs/operate/backup-restore.md describes.
+//! Backups under load, and restores as docs/operate/restore.md describes.
 
 use std::ops::Range;
 

@@ -1,4 +1,4 @@
-//! The loss of all bytes of a site or of the whole site, and the way back of docs/operate/recover.md.
+//! The loss of all bytes of a site or of the whole site, and the way back of docs/operate/restore.md.
 
 use futures::future::join_all;
 use serde_json::Value;

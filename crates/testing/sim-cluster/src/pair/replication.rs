@@ -1,4 +1,4 @@
-//! The operator of replicated buckets, as docs/operate/replication.md and recover.md describe.
+//! The operator of replicated buckets, as docs/operate/replication.md and restore.md describe.
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;

@@ -5,6 +5,8 @@ import re
 import shutil
 import sys
 import tempfile
+from collections.abc import Callable
+from dataclasses import dataclass
 from pathlib import Path
 
 from suites.operate.operator_model.cluster import Cluster, Shape
@@ -14,6 +16,8 @@ from .lost_site import recover
 from .page import Page
 from .standby import standby
 from .terminal import Terminal
+
+MANUAL = Path(__file__).resolve().parents[7] / "docs"
 
 
 def printed(pattern: str, output: str) -> str:
@@ -70,14 +74,14 @@ def replace(page: Page, cluster: Cluster) -> None:
     cluster.ledger.verify(successor.machine)
 
 
-def backup_restore(page: Page, cluster: Cluster) -> None:
+def restore_in_place(page: Page, cluster: Cluster) -> None:
     cluster.found()
     shell = Terminal(cluster.machines[0])
     shell.enter(["undercroft meta backup /mnt/backups/monday.backup"])
     snapshot = cluster.ledger.snapshot()
     cluster.use()
     cluster.ledger.roll_back(*snapshot)
-    restore(page, cluster, page.commands("Restore a backup", 2), kept=None)
+    restore(page, cluster, page.commands("Restore in place", 2), kept=None)
     members = {member["drive"] for member in eventually(shell.machine.status)["metadata"]["members"]}
     first_drives = [machine.drives[0] for machine in cluster.machines]
     kept = next(drive for drive in first_drives if cluster.listed(drive)["id"] in members) / "meta/replica"
@@ -95,32 +99,50 @@ def restore(page: Page, cluster: Cluster, step_2: list[str], kept: Path | None) 
         shutil.rmtree(replica)
     shell.enter(step_2)
     cluster.start_all()
-    shell.enter(page.commands("Restore a backup", 4))
+    shell.enter(page.commands("Finish", 1))
     for machine in cluster.machines:
         cluster.ledger.verify(machine)
-    shell.enter(page.commands("Restore a backup", 6))
+    shell.enter(page.commands("Finish", 3))
     cluster.settle()
-    shell.enter(page.commands("Restore a backup", 7))
+    shell.enter(page.commands("Finish", 4))
     cluster.settle()
     for machine in cluster.machines:
         cluster.ledger.verify(machine)
+
+
+@dataclass(frozen=True)
+class Guide:
+    page: str
+    follow: Callable[[Page, Cluster], None]
+    # The headings that another guide to the same page follows. No heading may be left out by both.
+    left_out: frozenset[str] = frozenset()
+
+
+GUIDES = {
+    "getting-started": Guide("start/getting-started.md", getting_started),
+    "replace": Guide("operate/replace.md", replace),
+    "restore-in-place": Guide("operate/restore.md", restore_in_place, frozenset({"Rebuild a site", "Rehearse"})),
+    "rebuild-a-site": Guide("operate/restore.md", recover, frozenset({"Restore in place", "Start from one replica"})),
+    "standby": Guide("operate/standby.md", standby),
+}
 
 
 def main() -> None:
-    path = Path(sys.argv[1])
-    guides = {"getting-started": getting_started, "replace": replace, "backup-restore": backup_restore, "recover": recover, "standby": standby}
-    follow = guides[path.stem]
+    guide = GUIDES[sys.argv[1]]
+    never_followed = frozenset.intersection(*(other.left_out for other in GUIDES.values() if other.page == guide.page))
+    assert not never_followed, f"no guide follows {sorted(never_followed)}"
     with tempfile.TemporaryDirectory() as folder:
-        page, cluster = Page(path), Cluster(Path(folder), Shape.parse("2,2,2"), random.Random(0))
+        page, cluster = Page(MANUAL / guide.page), Cluster(Path(folder), Shape.parse("2,2,2"), random.Random(0))
         try:
-            follow(page, cluster)
+            guide.follow(page, cluster)
         except Exception:
             for machine in cluster.running():
                 print(f"--- {machine.log}\n{machine.log.read_text(errors='replace')[-3000:]}")
             raise
         finally:
             cluster.kill_all()
-    assert not page.unused, f"the commands of these steps did not run: {sorted(page.unused)}"
+    unused = sorted((heading, step) for heading, step in page.unused if heading not in guide.left_out)
+    assert not unused, f"the commands of these steps did not run: {unused}"
 
 
 main()

@@ -145,11 +145,12 @@ def recover(page: Page, cluster: Cluster) -> None:
             machine.kill()
             shutil.rmtree(machine.home)
 
-    said = shell.enter(page.commands("Recover", 1, 2))
+    said = shell.enter(page.commands("Rebuild a site", 1, 2))
     assert f"{second_site.url}/{BUCKET}" in said, "the targets are not listed"
     other = new_terminal(cluster, "new-2", places)
-    other.enter(page.commands("Recover", 3), TOKEN=re.findall(r"uc1_[\w-]+", said)[0])
-    shell.enter(page.commands("Recover", 4))
+    other.enter(page.commands("Rebuild a site", 3), TOKEN=re.findall(r"uc1_[\w-]+", said)[0])
+    shell.enter(page.commands("Rebuild a site", 4))
+    shell.enter(page.commands("Finish", 1))
     application = Application(other.machine, user)
     assert application.objects() == objects
     assert (application.settings(), application.items()) == (settings, items)
@@ -161,7 +162,7 @@ def recover(page: Page, cluster: Cluster) -> None:
         raise AssertionError("the user's Deny is lost")
     except ClientError as error:
         assert error.response["Error"]["Code"] == "AccessDenied", error
-    shell.enter(page.commands("Recover", 6, 7))
+    shell.enter(page.commands("Finish", 3, 4))
     kept = shell.enter([f"undercroft snapshot list {BUCKET}", "undercroft quota list"])
     assert "monday" in kept and "1.0 GiB" in kept, kept
     cluster.ledger.verify(other.machine)

@@ -76,7 +76,7 @@ class Cluster:
         return self.second_site
 
     def refound(self, shape: Shape, old_drives: list[Path]) -> None:
-        """The first steps of docs/operate/recover.md. Each of the `old_drives` goes to some new machine."""
+        """The steps of docs/operate/restore.md#rebuild-a-site. Each of the `old_drives` goes to some new machine."""
         assert self.backup
         self.machines, self.shape, self._most_drives = [], shape, 0
         brought: list[list[Path]] = [[] for _ in shape.drives]

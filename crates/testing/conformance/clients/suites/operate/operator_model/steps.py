@@ -250,7 +250,7 @@ def backup(cluster: Cluster) -> bool:
 
 @step
 def restore(cluster: Cluster) -> bool:
-    """The procedure of docs/operate/backup-restore.md."""
+    """The procedure of docs/operate/restore.md."""
     cluster.settle()
     if not cluster.backup:
         return False
