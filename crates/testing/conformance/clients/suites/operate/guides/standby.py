@@ -28,7 +28,6 @@ OPENING_BALANCE = 1000
 HEALTHY_LOSS_MAX_S = 10
 POLICY = {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": ["s3:*", "dynamodb:*", "sqs:*"], "Resource": "*"}]}
 
-
 class Shop:
     """An application that knows one address and one key. An order is a transfer, a receipt, and a job for a worker."""
 
@@ -96,7 +95,6 @@ class Shop:
         attributes = self.sqs.get_queue_attributes(QueueUrl=url, AttributeNames=["ApproximateNumberOfMessages"])["Attributes"]
         return int(attributes["ApproximateNumberOfMessages"])
 
-
 def open_shop(site: Site, root: Identity) -> list[Identity]:
     """Returns two keys of the shop's user."""
     s3, tables, sqs, iam = (client(service, f"http://{site.host}", root, attempts=10) for service in ("s3", "dynamodb", "sqs", "iam"))
@@ -115,7 +113,6 @@ def open_shop(site: Site, root: Identity) -> list[Identity]:
     keys = [iam.create_access_key(UserName="shop")["AccessKey"] for _ in range(2)]
     return [Identity(key["AccessKeyId"], key["SecretAccessKey"]) for key in keys]
 
-
 def is_revoked(site: Site, key: Identity) -> bool:
     try:
         client("s3", f"http://{site.host}", key).list_objects_v2(Bucket=BUCKET)
@@ -124,7 +121,6 @@ def is_revoked(site: Site, key: Identity) -> bool:
         return True
     return False
 
-
 def promised_moment(site: Site) -> float:
     """By the command of the guide. A busy test machine can stall a server, so the caller repeats this."""
     asked_at = time.monotonic()
@@ -132,12 +128,10 @@ def promised_moment(site: Site) -> float:
     expect(loss_s < HEALTHY_LOSS_MAX_S, f"a healthy line has a loss of {loss_s} s")
     return asked_at - loss_s
 
-
 def standby(page: Page, _: Cluster) -> None:
     with two_sites(Shape(machines=3), Shape()) as pair:
         pair.found()
         follow(page, pair)
-
 
 def follow(page: Page, pair: Pair) -> None:
     a = pair.primary
@@ -166,7 +160,7 @@ def follow(page: Page, pair: Pair) -> None:
     shop.s3.delete_object(Bucket="drafts", Key="plan")
     shop.s3.delete_bucket(Bucket="drafts")
     pair.catch_up()
-    assert "plan" in on_b.enter(page.commands("Get a deleted bucket or table back", 0))
+    assert "plan" in on_b.enter(page.commands("Undelete a bucket or table", 0))
 
     # The line fails a moment before the site does, so some orders are sure to stay unsent.
     with shop.busy():
