@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use types::{DriveId, NodeId};
 
 use crate::handles::{Control, Membership};
-use crate::health::{HealthSummary, PATIENCE, Report, Status};
+use crate::health::{DeviceFailure, HealthSummary, PATIENCE, Report, Status};
 use crate::jobs::JobInfo;
 use crate::operation::{Operation, Progress};
 use crate::space::RawSpace;
@@ -82,10 +82,21 @@ impl ClusterStatus {
             let further = if health.status == Status::Healthy { "" } else { "further " };
             return format!("tolerates no {further}{fatal} failure");
         }
+        if let Some(doubt) = self.device_doubt() {
+            return format!("{doubt}, although it has redundancy for {tolerated}");
+        }
         if fatal.is_empty() {
             return format!("tolerates the failure of {tolerated}");
         }
         format!("tolerates the failure of {tolerated}, but not of a {fatal}")
+    }
+
+    fn device_doubt(&self) -> Option<&'static str> {
+        match self.health.device_failure? {
+            DeviceFailure::Tolerated => None,
+            DeviceFailure::NotTolerated => Some("tolerates no device failure"),
+            DeviceFailure::Unknown => Some("may not tolerate a device failure"),
+        }
     }
 }
 

@@ -50,7 +50,8 @@ impl Render for ClusterStatus {
             .try_for_each(|job| writeln!(out, "Job:       {}: {}", job.id, progress(job)))?;
         let mut lines = draining.iter().map(drain).chain(work.iter().filter_map(round));
         lines.try_for_each(|line| writeln!(out, "{line}"))?;
-        health.warnings.iter().try_for_each(|warning| writeln!(out, "Warning: {warning}"))?;
+        let mut warnings = health.device_warning.iter().chain(&health.warnings);
+        warnings.try_for_each(|warning| writeln!(out, "Warning: {warning}"))?;
         health.notes.iter().try_for_each(|note| writeln!(out, "Note: {note}"))
     }
 }
@@ -71,8 +72,15 @@ fn raw_space(space: &RawSpace, out: &mut String) -> fmt::Result {
         ("held for backups", space.holds_bytes),
         ("garbage", space.garbage_bytes),
     ];
-    let measured =
-        [("metadata and other files", space.other_bytes), ("reserved", space.reserved_bytes)];
+    let other = match space.metadata_bytes {
+        Some(_) => "other files on the same file systems",
+        None => "metadata and other files",
+    };
+    let measured = [
+        ("metadata", space.metadata_bytes.unwrap_or(0)),
+        (other, space.other_files_bytes()),
+        ("reserved", space.reserved_bytes),
+    ];
     for (parts, mark) in [(estimates.as_slice(), "about"), (measured.as_slice(), "")] {
         for (name, bytes) in parts.iter().filter(|(_, bytes)| *bytes > 0) {
             let size = ByteSize(*bytes).to_string();
@@ -236,6 +244,30 @@ mod tests {
         status.render(&mut text).expect("written");
         let line = "Usable:    about 165.9 TiB for objects at 8+2, of which 82.9 TiB is free\n";
         assert!(text.contains(line), "{text}");
+    }
+
+    #[test]
+    fn the_metadata_is_listed_apart_from_other_files() {
+        let space =
+            RawSpace { other_bytes: 5 << 20, metadata_bytes: Some(2 << 20), ..RawSpace::default() };
+        let mut text = String::new();
+        raw_space(&space, &mut text).expect("written");
+        assert!(text.contains("2.0 MiB  metadata\n"), "{text}");
+        assert!(text.contains("3.0 MiB  other files on the same file systems\n"), "{text}");
+    }
+
+    #[test]
+    fn a_shared_device_comes_before_the_count_of_drives() {
+        let mut status = sample();
+        status["drives_may_be_lost_now"] = json!(2);
+        status["device_failure"] = json!("not_tolerated");
+        status["device_warning"] = json!("5 drives share the device sda");
+        let status = serde_json::from_value::<ClusterStatus>(status).expect("a status");
+        let mut text = String::new();
+        status.render(&mut text).expect("written");
+        let line = "tolerates no device failure, although it has redundancy for 2 drives\n";
+        assert!(text.contains(line), "{text}");
+        assert!(text.ends_with("Warning: 5 drives share the device sda\n"), "{text}");
     }
 
     #[test]

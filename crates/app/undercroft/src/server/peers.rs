@@ -104,7 +104,8 @@ pub(super) async fn take_part(
         files,
         known,
         mover,
-    );
+    )
+    .with_devices(cluster.maker.devices().clone());
     let machine = ServerProbe::new(followed.as_ref().map(|own| own.id), &offers.source);
     let usage = usage_handle(config, start, engine, writer.clone(), machine);
     let schedules = config.backups.schedules(&cluster.record).into_iter();

@@ -8,6 +8,7 @@ use runtime::Activity;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::devices::DeviceAssessment;
 use super::outlook::{Loss, Need};
 use super::report::{MetadataReport, Report, WorkerReports};
 
@@ -32,6 +33,8 @@ pub struct Assessment {
     pub may_be_lost: Tolerance,
     /// The further losses that the metadata alone tolerates.
     pub metadata_may_be_lost: Tolerance,
+    /// Whether one physical device may fail. It leaves the status and the counts as they are.
+    pub devices: DeviceAssessment,
     /// One sentence for each risk that follows from the operator's choices. These leave the status as it is.
     pub warnings: Vec<String>,
     /// One sentence for each problem.
@@ -87,6 +90,7 @@ pub fn assess(report: &Report) -> Assessment {
         status,
         may_be_lost: outlook.tolerance(|_| true),
         metadata_may_be_lost: outlook.tolerance(|need| need == Need::Quorum),
+        devices: report.assess_devices(&outlook),
         warnings,
         problems,
         notes,

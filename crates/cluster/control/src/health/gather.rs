@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use futures::future::join_all;
-use host::cluster::{Cluster, Places, is_unverified};
+use host::cluster::{Cluster, MachineDevices, OpenedDevices, Places, is_unverified};
 use host::holders::CopyHolders;
 use host::keyring::KeyringFiles;
 use host::latest::{Known, Latest};
@@ -50,6 +50,9 @@ pub struct ServerHealth {
     keeper: Option<Arc<Keeper>>,
     /// Drives that are lost together.
     shared_disks: Vec<String>,
+    own_devices: OpenedDevices,
+    /// The last answer of each other node about its devices.
+    peer_devices: Mutex<BTreeMap<NodeId, MachineDevices>>,
     pub(super) clock: Arc<dyn Clock>,
     /// How each drive was.
     drives: Mutex<HashMap<DriveId, Latest<DriveStatus>>>,
@@ -102,6 +105,8 @@ impl ServerHealth {
             whereabouts,
             keeper: cluster.keeper.clone(),
             shared_disks: cluster.shared_disks.clone(),
+            own_devices: cluster.maker.devices().clone(),
+            peer_devices: Mutex::default(),
             keyring,
             keyring_holders: Mutex::default(),
         }
@@ -284,6 +289,23 @@ impl ServerHealth {
         }
     }
 
+    fn devices(
+        &self,
+        nodes: &[NodeReport],
+        peers: &PeerDamage,
+    ) -> BTreeMap<NodeId, MachineDevices> {
+        let mut others = self.peer_devices.lock().unwrap_or_else(PoisonError::into_inner);
+        others.extend(peers.devices.clone());
+        others.retain(|id, _| nodes.iter().any(|node| node.id == *id));
+        let own = self.own_devices.current();
+        // Under `dev`, this process has the drives of several nodes.
+        let is_own =
+            |node: &&NodeReport| node.drives.iter().any(|it| own.drives.contains_key(&it.id));
+        let mut all = others.clone();
+        all.extend(nodes.iter().filter(is_own).map(|node| (node.id, own.clone())));
+        all
+    }
+
     fn drive(&self, (drive, status, is_now): &Seen) -> DriveReport {
         let place = self.places.get(drive.id);
         let missing = status.missing_bytes;
@@ -379,6 +401,7 @@ impl HealthSource for ServerHealth {
         );
         let held_bytes = found.backups.as_ref().and_then(|backups| backups.held_bytes);
         report.space = RawSpace::new(totals, &record, &self.shard_uses(held_bytes.unwrap_or(0)));
+        report.space.set_metadata(report.metadata.bytes_on_drives());
         report.notes.extend(report.space.note());
         report.notes.extend(encryption);
         let layout = self.engine.layout();
@@ -443,6 +466,7 @@ impl ServerHealth {
         let report = Report {
             keyring: self.keyring(&nodes, &damage, is_blocked),
             machines: self.machines(&damage, &metadata),
+            devices: self.devices(&nodes, &damage),
             nodes,
             inactive_drives: inactive.map(|(drive, ..)| drive.id).collect(),
             metadata,

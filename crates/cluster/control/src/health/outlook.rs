@@ -81,6 +81,12 @@ pub(super) struct Loss {
     drives: BTreeSet<DriveId>,
 }
 
+impl Loss {
+    pub(super) fn of_drives(drives: BTreeSet<DriveId>) -> Self {
+        Self { machine: None, drives }
+    }
+}
+
 /// The further losses that a need tolerates; `None` if it fails.
 type Margin = Option<Tolerance>;
 
@@ -169,7 +175,7 @@ impl Report {
 
     /// The reasons not to switch off `drives`.
     pub(crate) fn reasons_to_keep(&self, drives: &BTreeSet<DriveId>) -> Vec<String> {
-        self.outlook(&Loss { machine: None, drives: drives.clone() }).reasons()
+        self.outlook(&Loss::of_drives(drives.clone())).reasons()
     }
 
     /// What would fail after `loss`, and how much more the rest would tolerate.

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use types::{DriveId, NodeId};
 
 use super::assessment::{Status, assess};
+use super::devices::DeviceFailure;
 use super::redundancy::COUNTING;
 use super::report::{
     DriveCondition, DriveReport, MemberReport, NodeCondition, NodeReport, ReplicaState, Report,
@@ -42,6 +43,11 @@ pub struct HealthSummary {
     /// The same for zones. Machines without a zone share one.
     #[serde(default)]
     pub zones_may_be_lost_now: u32,
+    /// Whether any one physical device may fail. `status` and the counts above take each drive as a device of its own.
+    /// Absent before 0.5.
+    pub device_failure: Option<DeviceFailure>,
+    /// Set when data would be lost with a device that several drives share, or may share.
+    pub device_warning: Option<String>,
     /// Versions of objects with too few shards on the drives that are present.
     #[serde(default)]
     pub unreadable_objects: u64,
@@ -216,6 +222,8 @@ impl HealthSummary {
             drives_may_be_lost_now: assessment.may_be_lost.drives,
             machines_may_be_lost_now: assessment.may_be_lost.machines,
             zones_may_be_lost_now: assessment.may_be_lost.zones,
+            device_failure: Some(assessment.devices.failure),
+            device_warning: assessment.devices.warning,
             unreadable_objects: report.redundancy.unreadable_objects,
             geometry: report.redundancy.geometry.clone(),
             under_replicated: report.redundancy.under_replicated,

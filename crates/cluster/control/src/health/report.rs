@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use host::cluster::MachineDevices;
 use kv::{MemberState, MemberStatus};
 use net::DriveState;
 use runtime::WorkerState;
@@ -32,6 +33,8 @@ pub struct Report {
     pub nodes: Vec<NodeReport>,
     /// The drives whose role is not to take new data.
     pub inactive_drives: BTreeSet<DriveId>,
+    /// The devices under the drives of each node that has answered.
+    pub devices: BTreeMap<NodeId, MachineDevices>,
     /// The metadata store.
     pub metadata: MetadataReport,
     /// What the data can bear.
@@ -240,6 +243,13 @@ impl MetadataReport {
         let is_missed =
             |shard: &kv::ShardStatus| shard.trouble.is_some() && !shard.slices.is_empty();
         self.available && !self.shards.iter().any(is_missed)
+    }
+
+    /// The bytes that it takes on the drives that are present.
+    pub(super) fn bytes_on_drives(&self) -> u64 {
+        let present = self.members.iter().filter(|member| member.is_up);
+        let of_replicas: u64 = present.filter_map(|member| member.disk_bytes).sum();
+        if self.members.is_empty() && self.is_in_a_drive { self.disk_bytes } else { of_replicas }
     }
 
     /// Replicas that count for a majority, and those of them that answer.

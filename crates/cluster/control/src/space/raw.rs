@@ -32,6 +32,8 @@ pub struct RawSpace {
     pub garbage_bytes: u64,
     /// Metadata with tables and inline objects, segments that wait for compaction, and other files.
     pub other_bytes: u64,
+    /// The part of `other_bytes` that is the metadata; absent before 0.5.
+    pub metadata_bytes: Option<u64>,
     /// Unused space that takes no shards: each drive's reserve, and drives that take no writes.
     pub reserved_bytes: u64,
     /// Space for further shards.
@@ -81,6 +83,7 @@ impl RawSpace {
             holds_bytes,
             garbage_bytes: deleted - holds_bytes,
             other_bytes: totals.other,
+            metadata_bytes: None,
             reserved_bytes: totals.reserved,
             free_bytes: totals.free,
             absent_drives: totals.absent_drives,
@@ -88,6 +91,16 @@ impl RawSpace {
             growth_bytes_per_day: record.growth_bytes_per_day,
             days_until_full: growth.and_then(|growth| totals.free.checked_div(growth)),
         }
+    }
+
+    /// A file system that compresses may use less than the size of the metadata's files.
+    pub(crate) fn set_metadata(&mut self, bytes: u64) {
+        self.metadata_bytes = Some(bytes.min(self.other_bytes));
+    }
+
+    /// The part of `other_bytes` that is not the metadata: mostly the files of other programs.
+    pub fn other_files_bytes(&self) -> u64 {
+        self.other_bytes.saturating_sub(self.metadata_bytes.unwrap_or(0))
     }
 
     /// The bytes of each part, under its label in metrics.

@@ -12,6 +12,7 @@ use shards::{Identity, OpenError, Store, StoreOptions};
 use tokio::sync::oneshot;
 use types::{DriveId, NodeId, RefillId};
 
+use super::devices::OpenedDevices;
 use super::mounts;
 use super::remade::Remade;
 use super::survey::{Found, look_at, not_mounted};
@@ -38,6 +39,7 @@ pub struct Maker {
     remade: Arc<Remade>,
     /// The drives that this process has made, and how often it has opened each since.
     made: Arc<Mutex<BTreeMap<DriveId, u32>>>,
+    devices: OpenedDevices,
     /// How drives are used.
     pub(super) options: StoreOptions,
 }
@@ -51,12 +53,18 @@ impl Maker {
         remade: Remade,
     ) -> Self {
         let (remade, options) = (Arc::new(remade), StoreOptions::default());
-        Self { disk, runtime, cluster, remade, made: Arc::default(), options }
+        let devices = OpenedDevices::default();
+        Self { disk, runtime, cluster, remade, made: Arc::default(), devices, options }
     }
 
     /// The disk that the drives are on.
     pub fn disk(&self) -> &Arc<dyn Disk> {
         &self.disk
+    }
+
+    /// The devices under the drives that it has opened.
+    pub fn devices(&self) -> &OpenedDevices {
+        &self.devices
     }
 
     /// The machine's own files.
@@ -175,6 +183,7 @@ impl Maker {
         let store = Store::open(disk, runtime, path, self.options.clone())?;
         let identity = store.drive_identity();
         self.made().entry(identity.drive).and_modify(|opens| *opens += 1);
+        self.devices.record(&*self.disk, identity.drive, path);
         if identity.cluster == self.cluster && self.remade.is_former(identity) {
             tracing::warn!(
                 drive = %identity.drive,

@@ -25,6 +25,7 @@ use super::directory::Directory;
 use super::peer_knowledge::FollowedRecords;
 use super::upkeep_lease::UpkeepLease;
 use super::worker_status::WorkerStatus;
+use crate::cluster::{MachineDevices, OpenedDevices};
 use crate::holders::CopyHolders;
 use crate::keyring::{KeyringFiles, OtherMachines};
 use crate::metadata::SessionOwner;
@@ -125,6 +126,9 @@ pub struct NodeStatus {
     /// How far it has followed the replicated metadata; absent before 0.5.
     #[serde(default)]
     pub(super) followed: Option<FollowedRecords>,
+    /// The devices under its drives; empty before 0.5.
+    #[serde(default)]
+    devices: MachineDevices,
 }
 
 impl NodeStatus {
@@ -158,6 +162,8 @@ pub struct PeerDamage {
     pub keyring_holders: BTreeMap<NodeId, Option<CopyHolders>>,
     /// What each node that answered reaches; `None` from an older release.
     pub connectivity: BTreeMap<NodeId, Option<Connectivity>>,
+    /// The devices of each node that answered.
+    pub devices: BTreeMap<NodeId, MachineDevices>,
 }
 
 /// Collects the damage from the nodes that answer within `patience`.
@@ -173,6 +179,7 @@ pub async fn damage_of_others(node: &Node, patience: Duration) -> PeerDamage {
         on_duty: on_duty().map(|(id, _)| *id).collect(),
         unrecoverable: on_duty().filter_map(|(_, status)| status.unrecoverable).sum(),
         connectivity: answers.iter().map(|(id, it)| (*id, it.connectivity.clone())).collect(),
+        devices: answers.iter().map(|(id, it)| (*id, it.devices.clone())).collect(),
         keyring_holders: answers.into_iter().map(|(id, it)| (id, it.keyring_holders)).collect(),
     }
 }
@@ -186,6 +193,7 @@ pub struct StatusServer {
     pub(super) duty: UpkeepLease,
     pub(super) engine: Engine,
     keyring: Arc<KeyringFiles>,
+    devices: OpenedDevices,
     pub(super) records: Records,
     /// This machine's part in moves of the metadata.
     pub mover: Arc<MoveFollower>,
@@ -206,7 +214,15 @@ impl StatusServer {
     ) -> Self {
         let requests = Arc::new(RequestTap::new(duty.clock.clone()));
         let node = node.map(Arc::downgrade).unwrap_or_default();
-        Self { node, workers, duty, engine, keyring, records, mover: Arc::new(mover), requests }
+        let mover = Arc::new(mover);
+        let devices = OpenedDevices::default();
+        Self { node, workers, duty, engine, keyring, devices, records, mover, requests }
+    }
+
+    /// Also reports the `devices` under this machine's drives.
+    #[must_use]
+    pub fn with_devices(self, devices: OpenedDevices) -> Self {
+        Self { devices, ..self }
     }
 
     /// The current status of this node.
@@ -229,6 +245,7 @@ impl StatusServer {
             load_percent: self.engine.throttle().load_percent(),
             connectivity: self.node.upgrade().map(|node| node.connectivity()),
             followed: self.node.upgrade().and_then(|node| node.followed_records()),
+            devices: self.devices.current(),
         }
     }
 

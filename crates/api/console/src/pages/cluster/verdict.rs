@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use control::health::{DriveCondition, HealthSummary, Status};
+use control::health::{DeviceFailure, DriveCondition, HealthSummary, Status};
 use control::status::ClusterStatus;
 use control::topology::drives::{DriveInfo, DriveRole};
 use control::topology::nodes::NodeState;
@@ -50,10 +50,7 @@ impl HealthVerdict {
             Status::Degraded => {
                 ("warn", format!("Your data is readable, but {} attention.", in_need(status)))
             }
-            Status::Healthy if health.drives_may_be_lost_now == 0 => {
-                ("", format!("Your data is readable, but {NO_TOLERANCE}."))
-            }
-            Status::Healthy => ("good", "Your data is safe.".to_owned()),
+            Status::Healthy => of_healthy(health),
         };
         let is_known = health.status != Status::Unhealthy && !health.is_counting();
         let tolerance = is_known.then(|| tolerance(status));
@@ -85,6 +82,21 @@ impl NextStep {
 
     fn at_drive(self, drive: &DriveInfo) -> Self {
         self.at("Open the drive", &["drives", &drive.id.to_string()])
+    }
+}
+
+/// Only a cluster that survives the failure of any one physical device is safe.
+fn of_healthy(health: &HealthSummary) -> (&'static str, String) {
+    let but = |limit: &str| format!("Your data is readable, but {limit}.");
+    match health.device_failure {
+        _ if health.drives_may_be_lost_now == 0 && health.device_warning.is_none() => {
+            ("", but(NO_TOLERANCE))
+        }
+        Some(DeviceFailure::Tolerated) => ("good", "Your data is safe.".to_owned()),
+        Some(DeviceFailure::NotTolerated) => {
+            ("warn", but("it would not survive the failure of one device"))
+        }
+        Some(DeviceFailure::Unknown) | None => ("", but("its drives may share a device")),
     }
 }
 
@@ -140,7 +152,16 @@ fn tolerance(status: &ClusterStatus) -> String {
     if nodes.windows(2).any(|pair| pair[0].node.zone != pair[1].node.zone) {
         counts.push(counted(health.zones_may_be_lost_now as usize, "zone"));
     }
-    counts.join(" or ")
+    let counts = counts.join(" or ");
+    match health.device_failure {
+        Some(DeviceFailure::Tolerated) => counts,
+        Some(DeviceFailure::NotTolerated) => {
+            format!("no device failure, although there is redundancy for {counts}")
+        }
+        Some(DeviceFailure::Unknown) | None => {
+            format!("unknown for a device, although there is redundancy for {counts}")
+        }
+    }
 }
 
 fn counted(count: usize, noun: &str) -> String {
@@ -186,6 +207,11 @@ fn remedy(status: &ClusterStatus) -> NextStep {
     }
 }
 
+fn remarks(health: &HealthSummary) -> impl Iterator<Item = &String> {
+    health.warnings.iter().chain(&health.notes)
+}
+
+/// A step that quotes a warning or a note has its exact text, so that the overview can leave out the repetition.
 fn precaution(status: &ClusterStatus) -> NextStep {
     let ClusterStatus { health, drives, draining, .. } = status;
     let is_empty = |drive: &&DriveInfo| {
@@ -194,15 +220,17 @@ fn precaution(status: &ClusterStatus) -> NextStep {
     };
     if let Some(drive) = drives.iter().find(is_empty) {
         NextStep::new(format!("The drive {} is empty: remove it.", drive.path)).at_drive(drive)
-    } else if health.warnings.iter().chain(&health.notes).any(|it| it.contains("key save")) {
-        NextStep::new("Save a copy of the keyring, which all data needs: undercroft key save FILE")
+    } else if let Some(warning) = &health.device_warning {
+        NextStep::new(warning).at("Show the drives", &["machines"])
+    } else if let Some(note) = remarks(health).find(|it| it.contains("key save")) {
+        NextStep::new(note)
     } else if health.backups.as_ref().is_some_and(|backups| backups.last_age_s.is_none()) {
         NextStep::new("Make a backup of the metadata: none is on record.")
             .at("Set up backups", &["backups"])
     } else if health.drives_may_be_lost_now == 0 {
         NextStep::new("Add drives, so that the cluster tolerates a drive failure.")
             .at("Show the drives", &["machines"])
-    } else if health.warnings.is_empty() && health.notes.is_empty() {
+    } else if remarks(health).next().is_none() {
         NextStep::new("There is nothing to do.")
     } else {
         NextStep::new("Nothing is broken, but read the notes.").at("Show the notes", &[])
@@ -226,6 +254,7 @@ mod tests {
         let mut status = json!({
             "status": "healthy", "version": "1", "problems": [], "notes": [], "nodes": [], "work": [],
             "drives": (1..).zip(states).map(drive).collect::<Vec<_>>(),
+            "device_failure": "tolerated",
             "geometry": "3+2", "drives_may_be_lost_now": 2, "under_replicated": 0, "unrecoverable": 0,
             "metadata": { "engine": "raft", "replicas": 5, "available": true, "disk_bytes": 0, "path": "", "members": [] },
         });
@@ -248,6 +277,19 @@ mod tests {
         ] {
             let other = verdict(&["up"], changes);
             assert!(other.tone == tone && !other.sentence.contains("is safe"), "{other:?}");
+        }
+    }
+
+    #[test]
+    fn a_cluster_that_may_not_survive_one_device_is_not_called_safe() {
+        for (failure, tone, tolerance) in
+            [("not_tolerated", "warn", "no device failure"), ("unknown", "", "unknown")]
+        {
+            let changes = json!({ "device_failure": failure, "device_warning": "the reason" });
+            let found = verdict(&["up"], changes);
+            assert!(found.tone == tone && !found.sentence.contains("is safe"), "{found:?}");
+            assert!(found.tolerance.is_some_and(|it| it.starts_with(tolerance)), "{failure}");
+            assert_eq!(found.next.text, "the reason");
         }
     }
 

@@ -37,6 +37,7 @@ class Site:
         self.as_root(first, "DELETE", "/open", "publicAccessBlock")
         self.as_root(first, "PUT", "/open", "policy", json.dumps(policy).encode())
         eventually(lambda: expect(first.status()["machines_may_be_lost_now"] == 1, "the cluster tolerates no loss"))
+        expect(first.status()["device_failure"] == "not_tolerated", "machines on one disk of one host count as separate")
         self.check(*self.machines)
         return self.machines
 
