@@ -159,6 +159,8 @@ pub(crate) struct Call {
     pub(crate) form: Mutex<Option<Box<FormUpload>>>,
     /// Whether the client declared the body's length. Otherwise the body must be empty.
     has_length: bool,
+    /// Set only by a client in this process.
+    pub(crate) exact: Option<front::ExactRequest>,
 }
 
 impl CallHead {
@@ -194,6 +196,7 @@ impl Call {
             context,
             payload,
             body_len,
+            exact,
             ..
         } = request;
         VendorHeader::remove_unlisted(&mut headers);
@@ -206,7 +209,7 @@ impl Call {
         let signature = claim.as_ref().map(SignatureFacts::of);
         let head =
             CallHead { operation, principal, signature, context, target, query, headers, acl_uses };
-        Self { has_length: body_len.is_some(), ..Self::assemble(shared, head, Some(body)) }
+        Self { has_length: body_len.is_some(), exact, ..Self::assemble(shared, head, Some(body)) }
     }
 
     /// A call that did not come from the request checks, for [`crate::dispatch::perform`].
@@ -219,6 +222,7 @@ impl Call {
             form: Mutex::new(None),
             body: Mutex::new(body),
             has_length,
+            exact: None,
         }
     }
 
@@ -241,6 +245,7 @@ impl Call {
             form: Mutex::new(None),
             body: Mutex::new(None),
             has_length: false,
+            exact: self.exact,
         }
     }
 

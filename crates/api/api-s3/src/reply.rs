@@ -2,7 +2,7 @@
 
 pub(crate) use front::ReplyBody;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
-use http::{Response, StatusCode};
+use http::{Extensions, Response, StatusCode};
 
 /// What an operation answers.
 pub(crate) struct Reply {
@@ -14,6 +14,8 @@ pub(crate) struct Reply {
     pub(crate) body: ReplyBody,
     /// The outcome for each key of DeleteObjects, for the bucket's access log.
     pub(crate) deletes: Vec<BatchDelete>,
+    /// For a client in this process.
+    pub(crate) extensions: Extensions,
 }
 
 /// One entry of DeleteObjects, as the client has named it.
@@ -31,6 +33,7 @@ impl Reply {
             headers: HeaderMap::with_capacity(16),
             body: ReplyBody::Empty,
             deletes: Vec::new(),
+            extensions: Extensions::new(),
         }
     }
 
@@ -45,6 +48,7 @@ impl Reply {
     pub(crate) fn into_response(self) -> Response<ReplyBody> {
         let mut response = Response::new(self.body);
         (*response.status_mut(), *response.headers_mut()) = (self.status, self.headers);
+        *response.extensions_mut() = self.extensions;
         response.headers_mut().insert(header::SERVER, HeaderValue::from_static("Undercroft"));
         response
     }

@@ -5,7 +5,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use front::signature::{Scope, Service, sign_payload};
-use front::{OutgoingBody, Pipeline};
+use front::{ExactRequest, OutgoingBody, Pipeline};
 use http::{Method, Request, Response, StatusCode, header};
 use http_body::Body;
 use http_body_util::{BodyExt as _, Full, Limited};
@@ -162,6 +162,10 @@ impl FaceCall<'_> {
 
     pub(crate) fn header(self, name: &'static str, value: &str) -> Self {
         Self { request: self.request.header(name, value), ..self }
+    }
+
+    pub(crate) fn exact(self, request: ExactRequest) -> Self {
+        Self { request: self.request.extension(request), ..self }
     }
 
     /// Adds headers whose names or bytes a reply has given.

@@ -6,6 +6,7 @@
 mod bodies;
 mod client_keys;
 mod error_codes;
+mod exact;
 mod guesses;
 mod gzip;
 mod hosts;
@@ -21,6 +22,7 @@ pub mod tls;
 pub use bodies::{BodyError, Budget, Busy, Share, receive};
 pub use client_keys::client_keys;
 pub use error_codes::code_of;
+pub use exact::{ExactRequest, StoredFacts};
 pub use guesses::{GuessPacer, PasswordAttempt};
 pub use gzip::decode_gzip;
 pub use hosts::is_bucket_host;

@@ -13,7 +13,9 @@ use object_records::seal::EncryptionInfo;
 use object_records::version::VersionName;
 pub use object_records::{ObjectHeaders, ObjectOwner, StoredChecksum, Tags};
 use tenancy::policy::acl::Acl;
-use types::{AccountId, BucketId, BucketName, PartNumber, StorageClass, UnixMillis, UploadId};
+use types::{
+    AccountId, BucketId, BucketName, PartNumber, Revision, StorageClass, UnixMillis, UploadId,
+};
 
 use crate::sealing::{CustomerKey, EncryptionRequest};
 use crate::settings::feeds::ReplicationStatus;
@@ -222,6 +224,8 @@ pub struct ObjectInfo {
     pub replication: Option<ReplicationStatus>,
     /// Its restore, if it is archived.
     pub restore: Option<Restore>,
+    /// The revision of its record, for [`crate::DeleteConditions::revision`].
+    pub revision: Revision,
 }
 
 /// Which parts of an object to list.
@@ -276,6 +280,19 @@ pub struct ClassInfo {
     pub follows_drives: bool,
     /// The tier of its new objects.
     pub tier: placement::DriveTier,
+}
+
+/// The effect of a storage class on the objects that move to it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClassEffect {
+    /// Its name.
+    pub name: StorageClass,
+    /// The tier that its objects prefer.
+    pub tier: placement::DriveTier,
+    /// Whether a drive of that tier takes new data. Otherwise drives of the nearest tier fill in.
+    pub has_drives: bool,
+    /// Whether its objects need a restore before a read.
+    pub is_archive: bool,
 }
 
 /// A page of a listing of objects (V1 and V2 are the face's business).

@@ -1,5 +1,6 @@
 //! DeleteObject, and the permissions and answers that DeleteObjects shares with it.
 
+use front::ExactRequest;
 use http::{HeaderMap, StatusCode};
 use objects::{
     DeleteConditions, DeleteOutcome, DeleteRequest, EtagCondition, Failure, ReplicaError,
@@ -31,7 +32,7 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
         let path = Some(call.key()?.as_str().trim_matches('/')).filter(|path| !path.is_empty());
         if path.is_none()
             || call.query.has("versionId")
-            || conditions(&call.headers)? != DeleteConditions::default()
+            || conditions(&call)? != DeleteConditions::default()
         {
             return Err(ApiError::with(
                 Code::InvalidRequest,
@@ -42,8 +43,7 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
         return Ok(Reply::empty(StatusCode::NO_CONTENT));
     }
     let name = call.query.get("versionId").map(|text| version::parse("versionId", text));
-    let target =
-        DeleteTarget::new(call.key()?.clone(), name.transpose()?, conditions(&call.headers)?)?;
+    let target = DeleteTarget::new(call.key()?.clone(), name.transpose()?, conditions(&call)?)?;
     let request = authorize(&call, &[&target]).await?.pop().ok_or(Code::InternalError)??;
     let marker = target.judge(call.engine().delete_object(request).await)?;
     let mut reply = Reply::empty(StatusCode::NO_CONTENT);
@@ -186,7 +186,8 @@ async fn ask<A: Action<Resource = ObjectRef>>(
     Ok(answers.into_iter())
 }
 
-fn conditions(headers: &HeaderMap) -> ApiResult<DeleteConditions> {
+fn conditions(call: &Call) -> ApiResult<DeleteConditions> {
+    let headers = &call.headers;
     let etags = write_conditions(headers)?;
     if etags.if_none_match.is_some() {
         return Err(ApiError::unbuilt("If-None-Match").detail("Header", "If-None-Match"));
@@ -195,6 +196,10 @@ fn conditions(headers: &HeaderMap) -> ApiResult<DeleteConditions> {
         if_match: etags.if_match,
         len: condition(headers, version::IF_SIZE_HEADER, |text| text.parse().ok())?,
         last_modified: condition(headers, version::IF_TIME_HEADER, parse_http_date)?,
+        revision: match call.exact {
+            Some(ExactRequest::DeleteAt(revision)) => Some(revision),
+            Some(ExactRequest::Describe) | None => None,
+        },
     })
 }
 

@@ -173,7 +173,12 @@ fn conditions(element: &Element) -> Result<DeleteConditions, Malformed> {
     };
     let len = field("Size")?.map(|text| text.parse().map_err(|_| Malformed));
     let time = field("LastModifiedTime")?.map(|text| parse_http_date(text).ok_or(Malformed));
-    Ok(DeleteConditions { if_match, len: len.transpose()?, last_modified: time.transpose()? })
+    Ok(DeleteConditions {
+        if_match,
+        len: len.transpose()?,
+        last_modified: time.transpose()?,
+        revision: None,
+    })
 }
 
 #[cfg(test)]

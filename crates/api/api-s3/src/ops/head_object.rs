@@ -1,5 +1,6 @@
 //! HeadObject: what GetObject says, without the body.
 
+use front::{ExactRequest, StoredFacts};
 use http::HeaderName;
 use objects::GetError;
 
@@ -43,6 +44,11 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     let mut reply = described(&call, owner, &info, overrides);
     for (name, value) in report {
         reply.set_amz(name, &value);
+    }
+    if call.exact == Some(ExactRequest::Describe) {
+        reply
+            .extensions
+            .insert(StoredFacts { revision: info.revision, metadata: info.headers.user });
     }
     Ok(reply)
 }

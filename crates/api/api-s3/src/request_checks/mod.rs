@@ -69,6 +69,8 @@ pub(crate) struct Admitted {
     pub(crate) payload: Payload,
     /// Length of the body in bytes, without framing; `None` when the client did not say.
     pub(crate) body_len: Option<u64>,
+    /// Set only by a client in this process.
+    pub(crate) exact: Option<front::ExactRequest>,
 }
 
 /// Checks a request at the time of its context.
@@ -143,6 +145,7 @@ pub(crate) fn check(
         context,
         payload,
         body_len,
+        exact: parts.extensions.get().copied(),
     })
 }
 

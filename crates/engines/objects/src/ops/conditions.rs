@@ -2,7 +2,7 @@
 
 use object_records::Etag;
 use object_records::object::Object;
-use types::UnixMillis;
+use types::{Revision, UnixMillis};
 
 use crate::error::{CompleteError, GetError, PutError};
 use crate::model::{EtagCondition, ReadConditions, WriteConditions};
@@ -70,8 +70,9 @@ impl WriteConditions {
 }
 
 impl DeleteConditions {
-    pub(crate) fn hold_for(&self, object: &Object) -> bool {
+    pub(crate) fn hold_for(&self, object: &Object, revision: Revision) -> bool {
         self.if_match.as_ref().is_none_or(|wanted| wanted.covers(object.etag))
+            && self.revision.is_none_or(|wanted| wanted == revision)
             && self.len.is_none_or(|len| len == object.len)
             && self
                 .last_modified

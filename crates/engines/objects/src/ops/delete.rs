@@ -13,7 +13,7 @@ use object_records::{Home, Place, bucket, object};
 use tenancy::action::{BypassGovernanceRetention, DeleteObject, GetObject};
 use tenancy::{Authorized, ObjectCheck, ObjectRef};
 use tracing::Instrument as _;
-use types::{BucketId, UnixMillis, VersionId, limits};
+use types::{BucketId, Revision, UnixMillis, VersionId, limits};
 
 use crate::engine::Engine;
 use crate::error::Failure;
@@ -60,6 +60,8 @@ pub struct DeleteConditions {
     pub len: Option<u64>,
     /// Its time, in whole seconds.
     pub last_modified: Option<UnixMillis>,
+    /// The revision of its record. Only this condition tells two writes of equal bytes apart.
+    pub revision: Option<Revision>,
 }
 
 /// The effect of a delete.
@@ -242,9 +244,9 @@ impl Engine {
                     }
                     None => proof::apply(&order.read_check, &Tags::new(), None)?,
                 }
-                match object {
+                match object.zip(found.as_ref().map(|found| found.revision)) {
                     None => return Ok(Attempt::Done(DeleteOutcome::Absent)),
-                    Some(object) if order.conditions.hold_for(object) => {}
+                    Some((object, revision)) if order.conditions.hold_for(object, revision) => {}
                     Some(_) => return Ok(Attempt::Done(DeleteOutcome::Mismatch)),
                 }
             }

@@ -164,6 +164,7 @@ impl Engine {
             acl: object.acl,
             lock: object.lock,
             restore: object.restore,
+            revision,
         }
     }
 

@@ -10,7 +10,7 @@
 //!
 //! Not here: cutting (crate `blobs`), and encoding again what was written with too few drives (`reencode`).
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +30,7 @@ use crate::error::{ClassError, Failure};
 use crate::metadata::bucket_settings::require_writable;
 use crate::metadata::commit::Committer;
 use crate::metadata::scan;
-use crate::model::ClassInfo;
+use crate::model::{ClassEffect, ClassInfo};
 
 /// How long what was read of classes and buckets is used again.
 const FRESH: Duration = Duration::from_secs(2);
@@ -119,6 +119,35 @@ impl Engine {
             }
         }
         Ok(all)
+    }
+
+    /// AWS's classes and the operator's, other than `STANDARD`, from hot to cold.
+    ///
+    /// # Errors
+    /// As the metadata store has them.
+    #[runtime::boxed]
+    pub async fn class_effects(&self) -> Result<Vec<ClassEffect>, Failure> {
+        let table = self.class_table(Freshness::Newest).await?;
+        let record_of = |name: &StorageClass| table.get(name)?.as_ref().ok();
+        let foreign = FOREIGN.iter().filter_map(|(name, _)| StorageClass::new(name).ok());
+        let own =
+            table.keys().filter(|name| record_of(name).is_some_and(|it| it.geometry.is_some()));
+        let mut names: BTreeSet<_> = foreign.chain(own.cloned()).collect();
+        names.remove(&StorageClass::STANDARD);
+        let layout = self.layout();
+        let mut effects = Vec::new();
+        for name in names {
+            let tier = self.spec_of(&name, record_of(&name)).await?.tier;
+            let has_drives = layout.active().any(|drive| drive.tier == tier);
+            effects.push(ClassEffect {
+                tier,
+                has_drives,
+                is_archive: self.is_archive(&name),
+                name,
+            });
+        }
+        effects.sort_by_key(|effect| (effect.is_archive, effect.tier as u8));
+        Ok(effects)
     }
 
     /// Makes a storage class, or changes the geometry of its new objects, and their tier if one is given. Existing objects stay as they are.

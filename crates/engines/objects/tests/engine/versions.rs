@@ -150,6 +150,23 @@ pub async fn delete(world: &World, key: &str, name: Option<VersionName>) -> Dele
     world.engine.delete_object(deletion(world, key, name).await).await.expect("a delete")
 }
 
+#[tokio::test]
+async fn a_condition_on_the_revision_tells_two_writes_of_equal_bytes_apart() {
+    let world = World::new().await;
+    let delete_at = async |revision| {
+        let conditions = DeleteConditions { revision: Some(revision), ..Default::default() };
+        let request = DeleteRequest { conditions, ..deletion(&world, "k", None).await };
+        world.engine.delete_object(request).await.expect("a delete")
+    };
+    world.put("k", b"same").await;
+    let first = world.head("k").await;
+    world.put("k", b"same").await;
+    assert_eq!(delete_at(first.revision).await, DeleteOutcome::Mismatch);
+    let second = world.head("k").await;
+    assert_eq!(second.etag, first.etag);
+    assert_eq!(delete_at(second.revision).await, DeleteOutcome::Removed);
+}
+
 /// As [`Model::find`].
 async fn find(world: &World, key: &str, name: Option<VersionName>) -> Option<Option<Vec<u8>>> {
     match world.engine.get_object(proof(world, key, name).await, GetRequest::default()).await {

@@ -8,6 +8,7 @@ import itertools
 import json
 import os
 import re
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from harness.console.harness import Page, Visitor, admin, allow, data, link, main, new_user, unique
@@ -107,6 +108,15 @@ class Moves(CopyCase):
         self.move("mode/", "to/", replace=etag)
         self.assertEqual((self.keys(), self.get("to/")["Metadata"]), (["tagged/", "to/"], {"mode": "493"}))
 
+    def test_opposite_moves_keep_an_object(self) -> None:
+        """Equal bytes that were written within a second have the same ETag, size and date."""
+        with ThreadPoolExecutor(2) as pool:
+            for pair, body in [(("p", "q"), b"same"), (("p/", "q/"), b"")] * 30:
+                etags = [self.put(key, body)["ETag"] for key in pair]
+                moves = [pool.submit(self.move, *keys, replace=etags[0]) for keys in (pair, pair[::-1])]
+                answers = [move.result() for move in moves]
+                self.assertTrue(set(pair) & set(self.keys()), answers)
+
     def test_every_key_can_be_moved(self) -> None:
         self.fill([f"in/{key}" for key in [*ODD_KEYS, "x?versionId=null"]])
         for pair in self.act("PlanCopies", folder="in/", name="out").json()["pairs"]:
@@ -161,6 +171,18 @@ class Moves(CopyCase):
 
 
 class Parts(CopyCase):
+    def test_long_metadata_that_is_not_ascii_is_kept(self) -> None:
+        def add_note(request: Any, **_: Any) -> None:
+            request.headers["x-amz-meta-note"] = "é" * 900
+
+        self.s3.meta.events.register("before-sign.s3.PutObject", add_note)
+        self.addCleanup(self.s3.meta.events.unregister, "before-sign.s3.PutObject", add_note)
+        self.put("a", b"body")
+        begun = self.transfer("CopyOneObject", "a", "b", in_parts="1").json()
+        self.transfer("CopyOneObject", "a", "b", **self.send_parts("CopyOneObject", "a", "b", begun))
+        self.assertGreater(len(self.get("a")["Metadata"]["note"]), 2048)
+        self.assertEqual(self.get("b")["Metadata"], self.get("a")["Metadata"])
+
     def test_a_large_object_moves_in_parts(self) -> None:
         place = {"Bucket": self.bucket, "Key": "a"}
         place["UploadId"] = self.s3.create_multipart_upload(**place, Tagging=TAGGING, **PROPERTIES)["UploadId"]

@@ -5,7 +5,8 @@
 //!
 //! * Each write has a condition: that the target is absent, or still is the object that the user agreed to replace. Only the
 //!   restore of a version has none, because its purpose is to supersede whatever is current.
-//! * A move deletes its source only in the request that saw the copy's ETag, and only if the source is unchanged.
+//! * A move deletes its source only in the request that saw the copy's ETag, and only if the source's record still has the
+//!   revision that this request read before the copy.
 //! * No target is its own source, and the plan gives no target that lies in the selection.
 
 mod original;

@@ -1,6 +1,8 @@
 //! The source of a copy as HeadObject describes it, and the headers that give its properties to the copy.
 
+use front::{ExactRequest, StoredFacts};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
+use types::Revision;
 
 use crate::pages::buckets::encryption::defaults_to_kms;
 use crate::pages::buckets::stored::fingerprint;
@@ -34,13 +36,18 @@ pub(super) struct Original {
     has_sse_s3: bool,
     pub(super) size: u64,
     pub(super) etag: String,
-    pub(super) modified: String,
+    modified: String,
+    pub(super) revision: Revision,
 }
 
 impl Original {
     pub(super) async fn read(object: &NamedObject<'_>) -> Result<Self, Problem> {
-        let reply = Box::pin(object.head_with_tags()?.send()).await.map_err(explain)?;
-        let mut headers = reply.into_parts().0.headers;
+        let head = object.head_with_tags()?.exact(ExactRequest::Describe);
+        let mut reply = Box::pin(head.send()).await.map_err(explain)?.into_parts().0;
+        let stored = reply.extensions.remove::<StoredFacts>();
+        let stored = stored.ok_or_else(|| Problem::internal("HeadObject gave no revision"))?;
+        let mut headers = reply.headers;
+        restore_metadata(&mut headers, &stored);
         // Whether a copy names this depends on its target: see `encryption_for`.
         let has_sse_s3 = header_text(&headers, ENCRYPTION) == Some(SSE_S3);
         if has_sse_s3 {
@@ -52,6 +59,7 @@ impl Original {
             size: text("content-length")?.parse().map_err(Problem::internal)?,
             etag: text("etag")?,
             modified: text("last-modified")?,
+            revision: stored.revision,
             headers,
             has_sse_s3,
         })
@@ -120,6 +128,18 @@ impl Original {
     fn headers_where(&self, is_kept: impl Fn(&str) -> bool) -> HeaderMap {
         let kept = self.headers.iter().filter(|(name, _)| is_kept(name.as_str()));
         kept.map(|(name, value)| (name.clone(), value.clone())).collect()
+    }
+}
+
+/// A reply encodes metadata that is not ASCII, which can exceed the limit of a write. Takes the stored form instead, if a
+/// header can carry it.
+fn restore_metadata(headers: &mut HeaderMap, stored: &StoredFacts) {
+    for (name, text) in &stored.metadata {
+        if let Some(value) = headers.get_mut(format!("x-amz-meta-{name}"))
+            && let Ok(raw) = HeaderValue::from_bytes(text.as_bytes())
+        {
+            *value = raw;
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 //! The form has `from`, `to_bucket` and `to`, and in `replace` the ETag of the object that may be replaced. A large object takes several
 //! requests: the first begins an upload, each further one with `part` copies that part, and the last, with `etags`, completes it.
 
+use front::ExactRequest;
 use http::{Method, StatusCode};
 use serde::{Deserialize, Serialize};
 use types::limits::{PART_NUMBER_MAX, PUT_MAX_BYTES};
@@ -58,6 +59,7 @@ struct ObjectTransfer<'a> {
     source: NamedObject<'a>,
     target: NamedObject<'a>,
     original: Original,
+    fate: SourceFate,
 }
 
 pub(in crate::pages::objects) async fn copy(visit: &Visit) -> Outcome {
@@ -80,7 +82,7 @@ pub(in crate::pages::objects) async fn restore_version(visit: &Visit) -> Outcome
         let message = "Restoring a version over 5 GiB needs JavaScript. Nothing was changed.";
         return Err(Problem::invalid(message));
     }
-    let transfer = ObjectTransfer { visit, source, target, original };
+    let transfer = ObjectTransfer { visit, source, target, original, fate: SourceFate::Kept };
     let step = Box::pin(transfer.step()).await?;
     if visit.wants_json() || !matches!(step, TransferStep::Done { .. }) {
         return Reply::json(&step);
@@ -106,7 +108,7 @@ async fn run(visit: &Visit, fate: SourceFate) -> Outcome {
     let source = NamedObject { snapshot, ..NamedObject::current(visit, buckets.from, &from)? };
     let target = NamedObject::current(visit, buckets.to, &to)?;
     let original = Original::read(&source).await?;
-    let transfer = ObjectTransfer { visit, source, target, original };
+    let transfer = ObjectTransfer { visit, source, target, original, fate };
     let step = Box::pin(transfer.step()).await?;
     if fate == SourceFate::Deleted && matches!(step, TransferStep::Done { .. }) {
         Box::pin(transfer.delete_source()).await?;
@@ -174,10 +176,23 @@ impl ObjectTransfer<'_> {
             && found.all_headers() == self.original.all_headers()
             && self.original.shows_all_tags(&self.source).await?
         {
-            return Ok(Some(TransferStep::Done { size: 0 }));
+            if self.fate == SourceFate::Kept {
+                return Ok(Some(TransferStep::Done { size: 0 }));
+            }
+            if found.shows_all_tags(&self.target).await? {
+                return Box::pin(self.rewrite_marker(&found)).await.map(Some);
+            }
         }
         let is_agreed = self.visit.form.text("replace") == found.etag;
         Ok((!is_agreed).then_some(TransferStep::Exists { etag: found.etag }))
+    }
+
+    /// A move must write its target even if that is equal: the write stops an opposite move from deleting the target.
+    async fn rewrite_marker(&self, found: &Original) -> Result<TransferStep, Problem> {
+        let encryption = found.encryption_for(self.visit, self.target.bucket).await?;
+        let put = self.target.call(Method::PUT)?.header("if-match", &found.etag);
+        Box::pin(put.headers(encryption).headers(found.all_headers()).checksummed().send()).await?;
+        Ok(TransferStep::Done { size: 0 })
     }
 
     /// The value of `x-amz-copy-source`. `None` for a version that only a snapshot still has, which S3 can read but not copy.
@@ -260,17 +275,11 @@ impl ObjectTransfer<'_> {
         Ok(TransferStep::Part { etag })
     }
 
+    /// The revision was read before this request wrote the target. So of two opposite moves, at least one finds its source
+    /// rewritten by the other, and keeps it.
     async fn delete_source(&self) -> Result<(), Problem> {
-        let Original { etag, size, modified, .. } = &self.original;
-        let deletion = async {
-            // The conditions of a delete do not see tags or metadata.
-            if Original::read(&self.source).await?.fingerprint() != self.original.fingerprint() {
-                return Err(Problem::new(StatusCode::PRECONDITION_FAILED, "Changed", ""));
-            }
-            let call = self.source.call(Method::DELETE)?.header("if-match", etag);
-            let call = call.header("x-amz-if-match-size", &size.to_string());
-            call.header("x-amz-if-match-last-modified-time", modified).send().await.map(drop)
-        };
+        let call = self.source.call(Method::DELETE)?.header("if-match", &self.original.etag);
+        let deletion = call.exact(ExactRequest::DeleteAt(self.original.revision)).send();
         let Err(problem) = deletion.await else { return Ok(()) };
         let outcome = match problem.status {
             StatusCode::NOT_FOUND => return Ok(()),
