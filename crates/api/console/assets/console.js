@@ -169,6 +169,17 @@ function showRefusal() {
   document.getElementById("failure")?.scrollIntoView({ block: "nearest" });
 }
 
+/**
+ * On a narrow screen, many tabs scroll sideways.
+ * @returns {void}
+ */
+function revealCurrentTab() {
+  const tab = document.querySelector(".tabs [aria-current]");
+  const row = tab?.parentElement;
+  if (!(tab instanceof HTMLElement) || !row) return;
+  row.scrollLeft = tab.offsetLeft - row.offsetLeft - (row.clientWidth - tab.offsetWidth) / 2;
+}
+
 /** @returns {Promise<void>} */
 async function followLiveParts() {
   while (document.querySelector("[data-live]")) {
@@ -227,6 +238,7 @@ if (address.searchParams.has("done")) {
 }
 
 localiseTimes(document);
+revealCurrentTab();
 returnToSection();
 showRefusal();
 void followLiveParts();

@@ -84,7 +84,7 @@ async function ask(run, taken, isLast) {
   const parts = ["copying-question", "copying-keep", "copying-replace"].map(byId);
   const are = taken.length === 1 ? "name is" : "names are";
   byId("copying-taken").textContent = `${taken.length.toLocaleString("en")} ${are} taken in ${run.order.bucket}.`;
-  byId("copying-stakes").textContent = task === TASKS.restore ? "A replaced object stays as an older version." : "A replaced object is lost, unless that bucket keeps versions.";
+  byId("copying-stakes").textContent = task === TASKS.restore ? "A replaced object stays as an older version." : "A replaced object is lost, unless versioning is on in that bucket.";
   listNames(byId("copying-names"), taken.map((pair) => pair.to_name));
   byId("copying-rest").hidden = isLast;
   for (const part of parts) part.hidden = false;
@@ -243,8 +243,10 @@ dialog.addEventListener("submit", (event) => {
 // The event comes late, perhaps after the next opening.
 dialog.addEventListener("close", () => dialog.open || cancelPlanning());
 document.getElementById("versions")?.addEventListener("submit", (event) => {
-  if (!(event.target instanceof HTMLFormElement) || event.submitter?.getAttribute("value") !== "RestoreVersion") return;
+  if (!(event.target instanceof HTMLFormElement)) return;
+  if (new FormData(event.target, event.submitter).get("_action") !== "RestoreVersion") return;
   event.preventDefault();
+  event.target.closest("dialog")?.close();
   void restoreVersion(event.target);
 });
 byId("copying-stop").addEventListener("click", () => current?.stop.abort());

@@ -52,6 +52,10 @@ pub(crate) struct SignedInUser {
     pub(crate) tenant: String,
     pub(crate) account: String,
     pub(crate) is_operator: bool,
+    /// Set for the root of the first tenant, who usually runs the cluster.
+    pub(crate) is_first_root: bool,
+    /// The options of `undercroft operator add` that name this identity; `None` for LDAP, which needs a group.
+    pub(crate) operator_options: Option<String>,
     pub(crate) has_password: bool,
     pub(crate) expires_at: UnixMillis,
 }
@@ -185,6 +189,12 @@ fn describe(visit: &Visit, key: &AccessKey, state: LoginState) -> SignedInUser {
     let (arn, account) = (subject.to_string(), key.account.to_string());
     let is_first_root =
         subject.kind == SubjectKind::Root && key.account == visit.config.control.root_account();
+    let operator_options = match &subject.kind {
+        SubjectKind::Root => Some("--root".to_owned()),
+        SubjectKind::User(user) => Some(format!("--user={}", user.name)),
+        SubjectKind::RoleSession { role, .. } => Some(format!("--role={}", role.name)),
+        _ => None,
+    };
     let (name, user) = match subject.kind {
         SubjectKind::User(user) => (user.name.clone(), Some(user.name)),
         SubjectKind::RoleSession { name, .. } => (name, None),
@@ -198,6 +208,8 @@ fn describe(visit: &Visit, key: &AccessKey, state: LoginState) -> SignedInUser {
         tenant: tenant.map_or_else(|| account.clone(), |name| name.to_string()),
         account,
         is_operator: is_operator || (is_first_root && visit.config.root_is_operator),
+        is_first_root,
+        operator_options,
         has_password,
         expires_at,
     }

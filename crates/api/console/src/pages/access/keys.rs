@@ -14,6 +14,7 @@ use super::documents::ShownDocument;
 use super::grants::{self, BucketGrant};
 use super::holders;
 use super::key_limits::KeyChoices;
+use super::key_reach::KeyReach;
 use super::listing::Paging;
 use crate::problem::{Problem, UnlessDenied as _};
 use crate::reply::{Outcome, Reply};
@@ -151,6 +152,7 @@ pub(super) async fn reveal(
         tables: tables.as_deref(),
     };
     let data = json!({
+        "reach": Box::pin(KeyReach::of(visit, key)).await,
         "user": user,
         "is_new_user": is_new_user,
         "key": settings,

@@ -10,6 +10,7 @@ pub(super) mod grants;
 mod groups;
 mod holders;
 mod key_limits;
+mod key_reach;
 pub(super) mod keys;
 pub(super) mod listing;
 mod policies;

@@ -54,6 +54,7 @@ pub(super) async fn show(visit: &Visit) -> Outcome {
         "versioning": versioning.as_ref().map(|root| root.at("Status")),
         "lock": lock.as_ref().map(general::lock_view),
         "rules": rules,
+        "classes": Box::pin(lifecycle::classes::choices(visit)).await?,
         "cors": cors.map(|root| root.children.iter().map(cors::view).collect::<Vec<_>>()),
         "datasets": Box::pin(snapshots::view(visit, &store)).await?,
         "feeds": Box::pin(feeds::view(visit, &store)).await?,

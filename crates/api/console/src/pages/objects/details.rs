@@ -110,6 +110,7 @@ async fn page(visit: &Visit, shared: Value) -> Outcome {
         "icon": names::icon(name),
         "trail": names::trail(folder),
         "command_target": names::shell_word(&format!("s3://{bucket}/{key}")),
+        "command_key": names::shell_word(&format!("--key={key}")),
         "endpoint": visit.endpoint_url(&visit.config.s3_endpoint),
         "chosen": version,
         "state": state,
@@ -145,13 +146,23 @@ async fn read_tags(object: &NamedObject<'_>) -> Result<Value, Problem> {
     Ok(json!(tagging.as_ref().map(tags::of)))
 }
 
+/// Only a read can tell: an operator's class may have the name of an archive, and a restore makes an archive readable.
+async fn is_archived(object: &NamedObject<'_>, headers: &HeaderMap) -> Result<bool, Problem> {
+    if !matches!(header_text(headers, "x-amz-storage-class"), Some("GLACIER" | "DEEP_ARCHIVE")) {
+        return Ok(false);
+    }
+    let read = object.call(Method::GET)?.header("range", "bytes=0-0").send().await;
+    Ok(read.is_err_and(|problem| problem.code == "InvalidObjectState"))
+}
+
 async fn describe(object: &NamedObject<'_>, headers: &HeaderMap) -> Result<Value, Problem> {
     let text = |name: &str| header_text(headers, name);
     let lossy = |value: &http::HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
     let size = text("content-length").and_then(|length| length.parse().ok()).unwrap_or(0_u64);
     let media_type = content::media_type(object.key, headers);
+    let is_archived = Box::pin(is_archived(object, headers)).await?;
     let preview = match media_type {
-        None if size > 0 => Box::pin(content::text(object, size)).await?,
+        None if size > 0 && !is_archived => Box::pin(content::text(object, size)).await?,
         _ => None,
     };
     let facts = FACTS.iter().filter_map(|(name, label)| Some((label, lossy(headers.get(*name)?))));
@@ -172,5 +183,7 @@ async fn describe(object: &NamedObject<'_>, headers: &HeaderMap) -> Result<Value
         "has_hold": text("x-amz-object-lock-legal-hold") == Some("ON"),
         "media": media_type.and_then(|name| name.split('/').next()),
         "preview": preview,
+        "is_archived": is_archived,
+        "is_restoring": text("x-amz-restore") == Some(r#"ongoing-request="true""#),
     }))
 }

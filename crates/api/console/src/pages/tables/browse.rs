@@ -4,16 +4,34 @@
 
 use serde_json::{Value, json};
 
-use super::grid;
 use super::shape::{KeySchema, TableClient, list_of, table_arn};
+use super::{filter, grid};
 use crate::fields::Fields;
 use crate::problem::{Problem, UnlessDenied as _};
 use crate::reply::{Link, Outcome, Reply};
 use crate::visit::Visit;
 
 const PAGE_ITEMS: usize = 50;
-const PARAMETERS: [&str; 12] =
-    ["index", "p0", "p1", "p2", "p3", "s0", "s1", "s2", "s3", "is", "and", "descending"];
+/// `Limit` counts the items that a request examines, so a page with a filter takes up to this many requests.
+const STEPS_MAX: usize = 100;
+const PAGE_BYTES: usize = 1 << 20;
+const PARAMETERS: [&str; 15] = [
+    "index",
+    "p0",
+    "p1",
+    "p2",
+    "p3",
+    "s0",
+    "s1",
+    "s2",
+    "s3",
+    "is",
+    "and",
+    "descending",
+    "attribute",
+    "has",
+    "value",
+];
 
 pub(super) async fn show(visit: &Visit) -> Outcome {
     let (table, query) = (TableClient::of(visit)?, &visit.query);
@@ -31,8 +49,8 @@ pub(super) async fn show(visit: &Visit) -> Outcome {
     };
     let start = Link::to(["tables", table.name]);
     let first = PARAMETERS.iter().fold(start, |link, name| link.with(name, query.text(name)));
-    let next =
-        reply.get("LastEvaluatedKey").map(|key| first.clone().with("after", &key.to_string()));
+    let last_key = reply.get("LastEvaluatedKey").filter(|key| !key.is_null());
+    let next = last_key.map(|key| first.clone().with("after", &key.to_string()));
     let data = json!({
         "table": table.name,
         "shape": shape,
@@ -57,6 +75,7 @@ async fn read(
     let operation = if condition.is_some() { "Query" } else { "Scan" };
     let mut input = condition.unwrap_or_default();
     input["Limit"] = PAGE_ITEMS.into();
+    filter::add(query, &mut input)?;
     if let Some(index) = query.optional("index") {
         input["IndexName"] = index.into();
     }
@@ -64,7 +83,20 @@ async fn read(
         let malformed = |_| Problem::invalid("The link to this page is incomplete.");
         input["ExclusiveStartKey"] = serde_json::from_str(after).map_err(malformed)?;
     }
-    table.call(operation, input).await
+    let steps = if input.get("FilterExpression").is_some() { STEPS_MAX } else { 1 };
+    let mut items = Vec::new();
+    let mut bytes = 0;
+    for _ in 0..steps {
+        let mut reply = table.call(operation, input.clone()).await?;
+        bytes += reply["Items"].to_string().len();
+        items.extend_from_slice(list_of(&reply["Items"]));
+        input["ExclusiveStartKey"] = reply["LastEvaluatedKey"].take();
+        if input["ExclusiveStartKey"].is_null() || items.len() >= PAGE_ITEMS || bytes >= PAGE_BYTES
+        {
+            break;
+        }
+    }
+    Ok(json!({ "Items": items, "LastEvaluatedKey": input["ExclusiveStartKey"] }))
 }
 
 /// The input of Query; `None` if no field of a key is filled.

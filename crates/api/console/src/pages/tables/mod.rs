@@ -3,6 +3,7 @@
 mod backups;
 mod browse;
 mod exports;
+mod filter;
 mod grid;
 mod history;
 mod imports;

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::grid;
 use super::shape::{TableClient, list_of, reworded};
-use crate::problem::UnlessDenied as _;
+use crate::problem::{Problem, UnlessDenied as _};
 use crate::reply::{Outcome, Reply};
 use crate::visit::Visit;
 
@@ -25,7 +25,7 @@ pub(super) async fn run(visit: &Visit) -> Outcome {
     for _ in 0..STEPS_MAX {
         let input = json!({ "Statement": statement, "Limit": STEP_ITEMS, "NextToken": token });
         let reply = Box::pin(client.dynamodb("ExecuteStatement", &input)).await;
-        let mut reply = reply.map_err(|problem| reworded(problem).at("statement"))?;
+        let mut reply = reply.map_err(|problem| with_hint(reworded(problem)).at("statement"))?;
         bytes += reply["Items"].to_string().len();
         items.extend_from_slice(list_of(&reply["Items"]));
         token = reply["NextToken"].take();
@@ -34,6 +34,17 @@ pub(super) async fn run(visit: &Visit) -> Outcome {
         }
     }
     page(visit, Some((&items, token))).await
+}
+
+/// DynamoDB's message also answers a statement that has a WHERE clause.
+fn with_hint(mut problem: Problem) -> Problem {
+    if problem.message.starts_with("Must have WHERE clause") {
+        problem.message.push_str(
+            " That clause must fix the partition key with = or IN, and ORDER BY can name only keys. \
+             To sort by another attribute, add an index that has it as its sort key.",
+        );
+    }
+    problem
 }
 
 /// `result` has the items and the token of the next page.

@@ -29,6 +29,7 @@ pub(super) async fn show(visit: &Visit) -> Outcome {
     let data = json!({
         "scope": scope.describe().await?,
         "days": days,
+        "endpoint": visit.endpoint_url(&visit.config.s3_endpoint),
         "idle_bytes": idle.prefixes.iter().map(|it| it.size_bytes).fold(0, u64::saturating_add),
         "idle": idle,
         "advice": advice,

@@ -8,6 +8,7 @@ from harness.console.chromium import Tab, launch
 from harness.console.harness import ENDPOINT, ROOT, ConsoleCase, Visitor, admin, allow, client, link, main, new_tenant, new_user, unique, wait_for
 from playwright.sync_api import Browser, expect
 from suites.console.failures import break_deliveries, receiver
+from suites.console.tour import inspect
 
 
 class Guards(ConsoleCase):
@@ -155,7 +156,7 @@ class Guards(ConsoleCase):
         self.s3.put_bucket_versioning(Bucket=self.bucket, VersioningConfiguration={"Status": "Enabled"})
         self.s3.put_bucket_tagging(Bucket=self.bucket, Tagging={"TagSet": [{"Key": "a", "Value": "b"}]})
         path = f"/buckets/{self.bucket}/settings"
-        page = self.assert_done(self.console.submit(path, "SaveLifecycleRule", prefix="tmp/", expire_days="9"))
+        page = self.assert_done(self.console.submit(path, "SaveLifecycleRule", prefix="tmp/", expire_days="9", enabled=[]))
         titles = [it.text for it in page.dom.all(id="lifecycle")[0].all("strong")]
         self.assertEqual(titles, ["Objects whose keys begin with “tmp/”"])
         reader = Visitor(new_user(unique("reader"), allow(["s3:Get*", "s3:List*"])))
@@ -221,6 +222,54 @@ class Journeys(ConsoleCase):
             else:
                 field.fill(value)
         self.tab.follow(self.tab.button(submit))
+
+    def test_a_lifecycle_rule_says_what_it_deletes_before_it_is_active(self) -> None:
+        tab = self.tab
+        self.s3.put_bucket_versioning(Bucket=self.bucket, VersioningConfiguration={"Status": "Enabled"})
+        tab.go(f"/buckets/{self.bucket}/settings")
+        self.send("Add rule for the lifecycle", "Add rule", old_kept="2", move_days="30", **{"class": "GLACIER"})
+        review = tab.page.get_by_role("dialog").get_by_role("alert")
+        expect(review).to_be_in_viewport()
+        for words in ("Delete old versions of any age, but keep the newest 2", "no cold drive", "until you restore them"):
+            expect(review).to_contain_text(words)
+        self.assertEqual(inspect(tab, "dialog[open]"), [])
+
+        # The consent covers only the rule that the page has described.
+        tab.field("old_kept").fill("1")
+        tab.follow(tab.button("Activate the rule"))
+        expect(review).to_contain_text("keep the newest 1")
+        with self.assertRaisesRegex(self.s3.exceptions.ClientError, "NoSuchLifecycleConfiguration"):
+            self.s3.get_bucket_lifecycle_configuration(Bucket=self.bucket)
+        tab.follow(tab.button("Activate the rule"))
+        [rule] = self.s3.get_bucket_lifecycle_configuration(Bucket=self.bucket)["Rules"]
+        self.assertEqual(rule["NoncurrentVersionExpiration"], {"NewerNoncurrentVersions": 1})
+
+    def test_an_archived_object_says_how_to_restore_it(self) -> None:
+        tab = self.tab
+        self.s3.put_object(Bucket=self.bucket, Key="old notes.txt", Body=b"text", StorageClass="GLACIER")
+        self.assertEqual(tab.go(link(f"/buckets/{self.bucket}/object", key="old notes.txt")), 200)
+        expect(tab.page.locator("#preview")).to_contain_text(f"restore-object --bucket {self.bucket} '--key=old notes.txt'")
+        expect(tab.link("Download")).to_have_count(0)
+        self.assertEqual(inspect(tab), [])
+        self.s3.restore_object(Bucket=self.bucket, Key="old notes.txt", RestoreRequest={"Days": 7})
+        wait_for(lambda: "false" in self.s3.head_object(Bucket=self.bucket, Key="old notes.txt")["Restore"], "the restore")
+        tab.page.reload()
+        expect(tab.page.locator("#preview")).to_have_text("text")
+        actions = tab.page.locator(".page-head > .actions > *")
+        expect(actions.first).to_have_text("Download")
+        expect(actions.last).to_have_text("Delete")
+
+    def test_a_restore_asks_before_it_replaces_an_unversioned_object(self) -> None:
+        tab = self.tab
+        for status in ("Enabled", "Suspended"):
+            self.s3.put_bucket_versioning(Bucket=self.bucket, VersioningConfiguration={"Status": status})
+            self.s3.put_object(Bucket=self.bucket, Key="a", Body=status.encode())
+        tab.go(link(f"/buckets/{self.bucket}/object", key="a"))
+        tab.page.get_by_role("button", name="Restore version").click()
+        expect(tab.page.get_by_role("dialog")).to_contain_text("That version cannot be restored")
+        self.assertEqual(self.s3.get_object(Bucket=self.bucket, Key="a")["Body"].read(), b"Suspended")
+        tab.follow(tab.button("Restore"))
+        self.assertEqual(self.s3.get_object(Bucket=self.bucket, Key="a")["Body"].read(), b"Enabled")
 
     def test_a_new_bucket_gets_a_quota_events_encryption_and_a_log(self) -> None:
         tab, name, hook = self.tab, unique("new"), self.enterContext(receiver())

@@ -64,6 +64,20 @@ def confirm(tab: Tab) -> None:
     tab.follow(tab.page.locator("dialog[open] button.primary"))
 
 
+class FirstVisit(unittest.TestCase):
+    """Runs first: root is no operator yet."""
+
+    def test_root_learns_how_to_see_the_cluster(self) -> None:
+        tab = Tab(self.enterContext(launch()))
+        tab.sign_in(ROOT)
+        command = re.compile(r"undercroft operator add --tenant=\S+ --root")
+        tab.follow(tab.page.get_by_role("link", name=re.compile("Cluster.*only for operators")))
+        expect(tab.page.locator("#operator")).to_contain_text(command)
+        self.assertEqual(tab.go("/cluster"), 403)
+        expect(tab.page.get_by_role("main")).to_contain_text(command)
+        self.assertEqual(tab.axe() + tab.faults, [])
+
+
 class Journeys(unittest.TestCase):
     browser: Browser
 
@@ -224,6 +238,8 @@ class Journeys(unittest.TestCase):
         tab.field("prefix").fill("logs/")
         tab.field("expire_days").fill("30")
         confirm(tab)
+        expect(tab.page.locator("#failure")).to_contain_text("Delete 30 days after the upload.")
+        tab.follow(tab.button("Activate the rule"))
         expect(tab.page.locator("#notice")).to_be_in_viewport()
         [rule] = s3.get_bucket_lifecycle_configuration(Bucket=bucket)["Rules"]
         self.assertEqual((rule["Status"], rule["Filter"], rule["Expiration"]), ("Enabled", {"Prefix": "logs/"}, {"Days": 30}))
@@ -284,6 +300,15 @@ class Journeys(unittest.TestCase):
             tab.page.keyboard.press("Enter")
         self.assertEqual(client("s3").get_bucket_versioning(Bucket=name)["Status"], "Enabled")
 
+    def test_the_tabs_of_the_cluster_take_one_row_on_a_narrow_screen(self) -> None:
+        tab = self.root_at("Cluster")
+        tab.wear("narrow")
+        tab.go("/cluster/log")
+        tabs = tab.page.get_by_role("navigation", name="Views").get_by_role("link")
+        self.assertEqual(len(set(tabs.evaluate_all("tabs => tabs.map(tab => tab.offsetTop)"))), 1)
+        expect(tabs.last).to_be_in_viewport(ratio=1)
+        self.assertEqual(tab.overflow(), [])
+
     def test_a_drive_is_replaced_while_the_page_follows_the_repair(self) -> None:
         s3, bucket, bodies = client("s3"), new_bucket(), {f"object-{seed}": data(200_000, seed) for seed in range(6)}
         for key, body in bodies.items():
@@ -291,7 +316,14 @@ class Journeys(unittest.TestCase):
         directory = Path(admin("GET", "/v1/drives")[-1]["path"])
         tab = self.root_at("Cluster")
         verdict = tab.page.locator("#verdict")
-        expect(verdict).to_contain_text("Your data is safe")
+        # All five drives are on one file system.
+        expect(verdict).to_contain_text("it would not survive the failure of one device")
+        expect(verdict).to_contain_text("Fault tolerance: no device failure, although there is redundancy for 2 drives")
+        expect(verdict).to_contain_text("5 drives share the device")
+        status = admin("GET", "/v1/status")
+        self.assertEqual((status["status"], status["drives_may_be_lost_now"], status["device_failure"]), ("healthy", 2, "not_tolerated"))
+        self.assertTrue(0 < status["space"]["metadata_bytes"] < status["space"]["other_bytes"], status["space"])
+        expect(tab.page.locator("#space")).to_contain_text(re.compile(r"Metadata[\d.]+ .?i?BOther files"))
 
         # The pause keeps the repair from ending before the page has shown it.
         admin("POST", "/workers/repair/pause")
@@ -310,7 +342,7 @@ class Journeys(unittest.TestCase):
         expect(tab.page.locator("#work")).to_contain_text("to rebuild")
         tab.page.evaluate("window.isSameDocument = true")
         admin("POST", "/workers/repair/resume")
-        expect(verdict).to_contain_text("Your data is safe")
+        expect(verdict).to_have_attribute("data-status", "healthy")
         expect(tab.page.locator("#drive")).to_contain_text("It works.")
         self.assertTrue(tab.page.evaluate("window.isSameDocument"))
         self.assertEqual(admin("GET", "/v1/status")["under_replicated"], 0)

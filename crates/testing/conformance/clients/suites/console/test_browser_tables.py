@@ -9,7 +9,7 @@ from typing import Any
 
 from botocore.exceptions import ClientError
 from harness.console.chromium import Tab, launch
-from harness.console.harness import ROOT, Identity, admin, allow, client, link, main, new_user, unique, wait_for
+from harness.console.harness import ROOT, Identity, Visitor, admin, allow, client, link, main, new_user, unique, wait_for
 from playwright.sync_api import Browser, Locator, expect
 from suites.console.test_table_copies import BACKUPS, SHAPE
 from suites.console.tour import inspect
@@ -159,6 +159,57 @@ class Tasks(unittest.TestCase):
         tab.follow(tab.link(self.name))
         tab.follow(tab.button("Enable user"))
         self.assertTrue(is_allowed(s3.get_object, **place))
+
+    def test_items_are_filtered_by_any_attribute(self) -> None:
+        tab = self.tab
+        self.db.create_table(TableName=self.name, **SHAPE)
+        with_price = [{"id": {"S": f"item-{price}"}, "price": {"N": str(price)}} for price in range(120)]
+        for item in [*with_price, {"id": {"S": "text"}, "price": {"S": "7"}}, {"id": {"S": "free"}}]:
+            self.db.put_item(TableName=self.name, Item=item)
+        tab.go(f"/tables/{self.name}")
+        tab.page.get_by_text("Filter by another attribute").click()
+        tab.field("attribute").fill("price")
+        for condition, value, expected in [
+            ("equals", "7", ["item-7", "text"]),
+            ("is less than", "2", ["item-0", "item-1"]),
+            ("contains", "7", ["text"]),
+            ("is missing", None, ["free"]),
+        ]:
+            tab.field("has").select_option(label=condition)
+            if value:
+                tab.field("value").fill(value)
+            tab.follow(tab.button("Query"))
+            self.assertEqual(sorted(tab.page.locator(".items a.name").all_inner_texts()), expected, condition)
+        self.assertEqual(inspect(tab), [])
+
+        tab.follow(tab.link("PartiQL"))
+        tab.field("statement").fill(f'SELECT * FROM "{self.name}" WHERE price = 7 ORDER BY price')
+        tab.follow(tab.button("Run"))
+        expect(tab.page.locator("#failure")).to_contain_text("must fix the partition key")
+
+    def test_the_page_of_a_new_key_names_what_it_may_list(self) -> None:
+        tab = self.tab
+        tab.go("/access")
+        tab.button("Create user").click()
+        tab.field("name").fill(self.name)
+        tab.page.get_by_label("Read and write one bucket").check()
+        tab.field("bucket").select_option(self.name)
+        tab.field("key").check()
+        tab.follow(tab.button("Create user"))
+        expect(tab.page.locator("#reach")).to_contain_text("may not list the buckets")
+        expect(tab.page.locator("#aws-cli")).to_contain_text(f"try aws s3 ls s3://{self.name}.")
+        key = Identity(tab.page.inner_text("#key-id"), tab.page.inner_text("#key-secret"), ROOT.region)
+        self.assertFalse(is_allowed(client("s3", key).list_buckets))
+        self.assertTrue(is_allowed(client("s3", key).list_objects_v2, Bucket=self.name))
+        self.assertEqual(inspect(tab), [])
+
+        root = Visitor(ROOT)
+        later = root.submit(link("/access/user", name=self.name), "CreateUserKey")
+        self.assertIn(f"try aws s3 ls s3://{self.name} ", later.text_of("aws-cli").replace(".", " "))
+        limited = root.submit("/access/keys", "CreateOwnKey", grant="read", bucket=self.name)
+        self.assertIn(self.name, limited.text_of("reach"))
+        unlimited = root.submit("/access/keys", "CreateOwnKey")
+        self.assertEqual(unlimited.text_of("reach"), "")
 
     def test_a_password_on_the_first_tab_leads_to_the_second(self) -> None:
         tab = self.tab

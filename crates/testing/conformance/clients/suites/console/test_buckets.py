@@ -106,13 +106,18 @@ class BucketSettings(ConsoleCase):
         }
         minimum = {"TransitionDefaultMinimumObjectSize": "varies_by_storage_class"}
         self.s3.put_bucket_lifecycle_configuration(Bucket=self.name, LifecycleConfiguration={"Rules": [rich]}, **minimum)
-        page = self.done("SaveLifecycleRule", name="tmp", prefix="tmp/", expire_days="7", abort_days="1")
+
+        def save_reviewed(form: str, **fields: str) -> Page:
+            review = self.assert_refused(self.console.submit(self.path, form, **fields), says="It is not saved yet")
+            return self.console.post(self.path, "SaveLifecycleRule", review.values(form))
+
+        page = self.assert_done(save_reviewed("SaveLifecycleRule", name="tmp", prefix="tmp/", expire_days="7", abort_days="1"))
         self.assert_shows(page, "Delete 7 days after the upload.", "tagged k=v", "parts that the form lacks")
         added = {"ID": "tmp", "Status": "Enabled", "Filter": {"Prefix": "tmp/"}, "Expiration": {"Days": 7}}
         added_rule = {**added, "AbortIncompleteMultipartUpload": {"DaysAfterInitiation": 1}}
         edit = forms(page, "SaveLifecycleRule")[0]
-        self.refused(edit, "expire_days", expire_days="60")
-        self.done(edit, expire_days="365")
+        self.assert_refused(save_reviewed(edit, expire_days="60"), "expire_days")
+        self.assert_done(save_reviewed(edit, expire_days="365"))
         stored = self.read("bucket_lifecycle_configuration")
         self.assertEqual(stored["Rules"], [{**rich, "Expiration": {"Days": 365}}, added_rule])
         self.assertEqual(stored | minimum, stored)

@@ -1,6 +1,9 @@
 """Signing in with a key or a password, the end of a login, and operators."""
 
 import json
+import os
+import shlex
+import subprocess
 
 from harness.console.harness import ROOT, ConsoleCase, Identity, Page, Visitor, admin, allow, client, main, new_tenant, new_user, unique
 
@@ -135,6 +138,14 @@ class Operators(ConsoleCase):
         self.assertEqual(visitor.get("/cluster").path, "/sign-in")
         self.assertEqual(Visitor(new_user(name, allow("*"))).get("/cluster").status, 403)
         self.assertNotIn(name, json.dumps(admin("GET", "/v1/operators")))
+
+    def test_the_command_on_the_refused_page_works_when_pasted(self) -> None:
+        visitor = Visitor(new_user(unique("user")))
+        [command] = visitor.get("/cluster").dom.all("pre")
+        program, *arguments = shlex.split(command.text)
+        self.assertEqual(program, "undercroft")
+        subprocess.run([os.environ["UC_BINARY"], *arguments, "--dir", os.environ["UC_DATA"]], check=True, capture_output=True)
+        self.assertEqual(visitor.get("/cluster").status, 200)
 
     def test_the_root_of_another_tenant_is_none(self) -> None:
         self.assertEqual(Visitor(new_tenant(unique("tenant"))).get("/cluster").status, 403)

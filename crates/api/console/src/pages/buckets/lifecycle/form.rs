@@ -179,7 +179,7 @@ mod tests {
         let expected = [
             "Move to GLACIER from 2030-01-01.",
             "Delete from 2031-01-01.",
-            "Delete old versions, but keep the newest 2.",
+            "Delete old versions of any age, but keep the newest 2 of each key.",
         ];
         assert_eq!(actions(&rule), expected);
         RuleForm { prefix: String::new(), ..RuleForm::of(&rule) }.apply(&mut rule);

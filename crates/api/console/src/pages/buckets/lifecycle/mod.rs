@@ -1,13 +1,18 @@
 //! The lifecycle rules of a bucket. S3 replaces all rules at once, so each form reads them, changes one and writes them back.
+//!
+//! An active rule deletes within seconds. So the form first answers with the rule in words, and saves it only when it is sent
+//! again with those words.
 
+pub(super) mod classes;
 mod form;
 mod sentences;
 
-use http::Method;
+use http::{Method, StatusCode};
 use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
 use xml::Element;
 
+use self::classes::ClassChoice;
 use self::form::RuleForm;
 use super::stored::{BucketStore, SettingKind, fingerprint, parse, rule_position, unless_unset};
 use crate::problem::Problem;
@@ -41,6 +46,7 @@ fn is_generated(id: &str) -> bool {
 
 pub(super) async fn save(visit: &Visit) -> Outcome {
     let typed = RuleForm::read(&visit.form)?;
+    let classes = Box::pin(classes::choices(visit)).await?;
     let edit = |root: &mut Element| {
         let position = match visit.form.optional("seen") {
             Some(seen) => rule_position(root, seen)?,
@@ -56,9 +62,19 @@ pub(super) async fn save(visit: &Visit) -> Outcome {
         if !id.is_empty() && root.children.iter().filter(|rule| rule.at("ID") == id).count() > 1 {
             return Err(Problem::invalid("Another rule has this name.").at("name"));
         }
-        Ok(())
+        require_review(visit, &root.children[position], &classes)
     };
     change(visit, edit).await
+}
+
+/// Refuses an active rule unless the form repeats its description in `reviewed`. S3 refuses a rule without an action.
+fn require_review(visit: &Visit, rule: &Element, classes: &[ClassChoice]) -> Result<(), Problem> {
+    let is_harmless = rule.at("Status") != "Enabled" || sentences::actions(rule).is_empty();
+    let description = sentences::description(rule, classes);
+    if is_harmless || visit.form.text("reviewed") == description {
+        return Ok(());
+    }
+    Err(Problem::new(StatusCode::CONFLICT, "Unreviewed", description))
 }
 
 pub(super) async fn delete(visit: &Visit) -> Outcome {

@@ -3,7 +3,17 @@
 use types::units::ByteSize;
 use xml::Element;
 
+use super::classes::ClassChoice;
 use super::form::conditions;
+
+/// The whole rule, and the effects of the classes that it names. It has no control characters, which a form would change.
+pub(super) fn description(rule: &Element, classes: &[ClassChoice]) -> String {
+    let moves = || rule.all("Transition").chain(rule.all("NoncurrentVersionTransition"));
+    let named = classes.iter().filter(|it| moves().any(|step| step.at("StorageClass") == it.name));
+    let effects = named.map(|class| format!("{}: {}", class.name, class.effect));
+    let sentences = Vec::from_iter(actions(rule).into_iter().chain(effects));
+    format!("{}: {}", scope(rule), sentences.join(" ")).replace(char::is_control, "\u{fffd}")
+}
 
 pub(super) fn scope(rule: &Element) -> String {
     let phrase = |condition: &Element| {
@@ -57,9 +67,11 @@ fn when(step: &Element) -> String {
 
 fn when_old(step: &Element, spare: &str) -> String {
     let age = step.find("NoncurrentDays");
-    let age =
-        age.map(|count| format!(" {} after they were replaced or deleted", days(&count.text)));
+    let age = match age {
+        Some(count) => format!(" {} after they were replaced or deleted", days(&count.text)),
+        None => " of any age".to_owned(),
+    };
     let kept = step.find("NewerNoncurrentVersions");
-    let kept = kept.map(|count| format!(", but {spare} the newest {}", count.text));
-    age.into_iter().chain(kept).collect()
+    let kept = kept.map(|count| format!(", but {spare} the newest {} of each key", count.text));
+    age + &kept.unwrap_or_default()
 }
