@@ -47,8 +47,9 @@ fn origin(call: &Call) -> RequestOrigin {
     let access_key =
         call.principal.as_ref().map(|it| it.access_key.as_str().to_owned()).unwrap_or_default();
     let (id, client) = (call.context.request_id.unwrap_or_default(), call.context.source);
+    let trace_header = front::trace_header(&call.headers).map(str::to_owned);
     RequestOrigin {
-        request: ChangeRequest { id, access_key, client },
+        request: ChangeRequest { id, access_key, client, trace_header },
         is_form: call.operation == Operation::PostObject,
     }
 }

@@ -18,6 +18,7 @@ mod reason_phrase;
 pub mod signature;
 mod signing_name;
 pub mod tls;
+mod trace_header;
 
 pub use bodies::{BodyError, Budget, Busy, Share, receive};
 pub use client_keys::client_keys;
@@ -38,3 +39,4 @@ pub use pipeline::{
 };
 pub use reason_phrase::set_reason_phrase;
 pub use signing_name::{TARGET_HEADER, signing_name};
+pub use trace_header::trace_header;

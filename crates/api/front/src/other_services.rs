@@ -85,9 +85,6 @@ fn is_call_of_target(head: &Parts) -> bool {
 fn message(service: Option<&str>) -> String {
     const SERVED: &str = "This server implements S3, DynamoDB, SQS, IAM and STS.";
     match service {
-        Some(service @ ("sqs" | "sns")) => format!(
-            "Presigned URLs are not implemented for {service}. Sign the request in its Authorization header."
-        ),
         Some(service) => format!(
             "The request is signed for the service {service}, which is not implemented. {SERVED}"
         ),

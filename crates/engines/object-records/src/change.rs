@@ -88,6 +88,8 @@ pub struct ChangeRequest {
     pub access_key: String,
     /// The client's address.
     pub client: Option<IpAddr>,
+    /// Its `X-Amzn-Trace-Id`, in a bucket with rules for events. Release 0.4 writes none, and ignores it.
+    pub trace_header: Option<String>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -122,6 +124,8 @@ struct Wire {
     restored_until_ms: Option<u64>,
     #[prost(message, optional, tag = "15")]
     replication: Option<ReplicationNote>,
+    #[prost(string, optional, tag = "16")]
+    trace_header: Option<String>,
 }
 
 impl Wire {
@@ -172,6 +176,7 @@ impl Record for ObjectChange {
             access_key: self.request.access_key.clone(),
             client: self.request.client.map(|client| client.to_string()).unwrap_or_default(),
             content_type: self.content_type.clone(),
+            trace_header: self.request.trace_header.clone(),
             ..Wire::default()
         };
         if let Some(details) = &self.details {
@@ -193,7 +198,7 @@ impl Record for ObjectChange {
             version: codec::optional(Self::NAME, wire.version.as_ref(), VersionName::from_wire)?,
             content: wire.len.zip(etag),
             content_type: wire.content_type,
-            request: ChangeRequest { id, access_key, client },
+            request: ChangeRequest { id, access_key, client, trace_header: wire.trace_header },
             details,
         })
     }
@@ -217,16 +222,19 @@ mod tests {
                 id: 1,
                 access_key: "A".to_owned(),
                 client: "::1".parse().ok(),
+                trace_header: None,
             },
             details: None,
         };
         let md5 = "aa".repeat(16);
-        golden(
-            &change,
-            &format!(
-                "01080310011a016b220028053210{md5}38024101000000000000004a014152033a3a315a0174"
-            ),
+        let bytes = format!(
+            "01080310011a016b220028053210{md5}38024101000000000000004a014152033a3a315a0174"
         );
+        golden(&change, &bytes);
+
+        let mut traced = change;
+        traced.request.trace_header = Some("R".to_owned());
+        golden(&traced, &format!("{bytes}82010152"));
     }
 
     #[test]

@@ -112,7 +112,7 @@ impl Claim {
     ) -> Result<Self, SignatureError> {
         match means {
             Means::Header => Self::from_header(headers, Service::S3),
-            Means::Query => Ok(Self::from_query(query)?),
+            Means::Query => Ok(Self::from_query(query, Service::S3)?),
             Means::QueryOfVersion2 => Ok(Self::from_query_of_version_2(query)?),
             Means::HeaderOfVersion2 => Self::from_header_of_version_2(headers),
         }
@@ -232,7 +232,7 @@ impl Claim {
         &self.text[self.ends[0]..self.ends[1]]
     }
 
-    fn from_query(query: &Query) -> Result<Self, Malformed> {
+    pub(super) fn from_query(query: &Query, service: Service) -> Result<Self, Malformed> {
         let only = |name| query.only(name).ok_or(Malformed::Parameter(name));
         if only("X-Amz-Algorithm")? != ALGORITHM {
             return Err(Malformed::Algorithm);
@@ -245,7 +245,7 @@ impl Claim {
         };
         let fields =
             [only("X-Amz-Credential")?, only("X-Amz-SignedHeaders")?, only("X-Amz-Signature")?];
-        Self::of_version_4(Service::S3, fields, only("X-Amz-Date")?, Some(lifetime))
+        Self::of_version_4(service, fields, only("X-Amz-Date")?, Some(lifetime))
     }
 
     /// The URL lives as long as its signer chose.

@@ -62,6 +62,14 @@ impl Service {
         })
     }
 
+    /// Whether the request is a presigned URL for this service, and [`Verifier::authenticate`] takes such URLs. Verifies
+    /// nothing.
+    pub fn is_presigned_by(self, head: &http::request::Parts) -> bool {
+        matches!(self, Self::SQS | Self::SNS)
+            && !head.headers.contains_key(http::header::AUTHORIZATION)
+            && crate::signing_name(head) == Some(self.0)
+    }
+
     /// Whether a signature must cover the header of this lower-case name, if a request has it.
     pub fn requires_signed(self, name: &str) -> bool {
         name.starts_with("x-amz-") || (self == Self::S3 && VendorHeader::find(name).is_some())

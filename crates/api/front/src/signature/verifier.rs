@@ -48,7 +48,8 @@ impl Verifier {
     }
 
     /// Authenticates a request for a service other than S3, in any region. The signature covers the body, which `body` receives; it is
-    /// called only when the head names a known key, with that key's tenant.
+    /// called only when the head names a known key, with that key's tenant. Unlike one for S3, a presigned URL covers the body too, so its
+    /// holder cannot add parameters in a form.
     ///
     /// # Errors
     /// A [`SignatureError`], or the error of `body`.
@@ -63,7 +64,10 @@ impl Verifier {
         pacer: &GuessPacer,
         body: impl FnOnce(Claimant) -> F,
     ) -> Result<(Principal, (Bytes, Share)), E> {
-        let claim = Claim::from_header(&head.headers, service)?;
+        let claim = match service.is_presigned_by(head) {
+            true => Claim::from_query(&query_of(head)?, service).map_err(SignatureError::from)?,
+            false => Claim::from_header(&head.headers, service)?,
+        };
         let id = claim.access_key().to_owned();
         let verified = match self.check_head(head, claim, now) {
             Ok(signed) => {
@@ -82,7 +86,13 @@ impl Verifier {
         now: UnixMillis,
     ) -> Result<AwaitingBody<'a>, SignatureError> {
         claim.check_time(now)?;
-        let key = self.find_signer(&claim, &head.headers, now)?;
+        let key = match claim.means() {
+            Means::Query => {
+                let query = query_of(head)?;
+                self.find_key(claim.access_key(), query.only("X-Amz-Security-Token"), now)?
+            }
+            _ => self.find_signer(&claim, &head.headers, now)?,
+        };
         claim.check_coverage(&head.headers)?;
         Ok(AwaitingBody { verifier: self, head, claim, key })
     }
@@ -188,11 +198,12 @@ impl AwaitingBody<'_> {
     /// Verifies the signature over the head and `body`, as it was sent.
     pub(super) fn verify(self, body: &[u8]) -> Result<Principal, SignatureError> {
         let Self { verifier, head, claim, key } = self;
+        let no_headers = HeaderMap::new();
         let request = CanonicalRequest {
             service: claim.service(),
             head,
-            query: &Query::parse(head.uri.query()).map_err(|_| SignatureError::Mismatch)?,
-            url_headers: None,
+            query: &query_of(head)?,
+            url_headers: (claim.means() == Means::Query).then_some(&no_headers),
             signed_headers: claim.signed_headers(),
             payload: &hex::digits(digest(&SHA256, body).as_ref()),
         };
@@ -256,6 +267,10 @@ fn s3_request<'a>(
     let payload = payload.ok_or(SignatureError::Mismatch)?.as_bytes();
     let (service, signed_headers) = (claim.service(), claim.signed_headers());
     Ok(CanonicalRequest { service, head, query, url_headers, signed_headers, payload })
+}
+
+fn query_of(head: &Parts) -> Result<Query, SignatureError> {
+    Query::parse(head.uri.query()).map_err(|_| SignatureError::Mismatch)
 }
 
 fn principal_of(key: AccessKey) -> Principal {

@@ -333,9 +333,10 @@ impl Ledger {
         // The primary has announced what a standby receives.
         let announces = |it: &BucketState| it.flags.has_feed && !it.flags.site.mark.is_fenced();
         let Some(bucket) = self.bucket.filter(announces) else { return };
-        let origin = changes::origin();
+        let mut origin = changes::origin();
         // Only rules for events use the details, so the feed of a link or a watch stays small.
         let has_rules = bucket.flags.settings.contains(BucketSetting::Notification);
+        origin.request.trace_header.take_if(|_| !has_rules);
         let details = match (note, object.filter(|_| has_rules)) {
             (Some(note), _) => Some(ChangeDetails::Replication(note)),
             (None, object) => object.and_then(|object| changes::details_of(kind, object)),
