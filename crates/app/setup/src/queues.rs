@@ -201,7 +201,7 @@ impl SetupPlanner<'_> {
                     }
                 }
             } else if name == POLICY && !text.is_empty() && (!is_shown || self.terms.prunes) {
-                self.check_policy(&path, &text, PolicyKind::Queue).await?;
+                self.check_queue_policy(&path, &text).await?;
             }
             if name == POLICY {
                 *policy = Some(text.clone()).filter(|text| !text.is_empty());
@@ -229,6 +229,18 @@ impl SetupPlanner<'_> {
         }
         self.queue_steps(queue, changed, &settings);
         Ok(settings)
+    }
+
+    async fn check_queue_policy(&mut self, path: &FieldPath, text: &str) -> StepResult<()> {
+        let policy = self.check_policy(path, text, PolicyKind::Queue).await?;
+        if policy.is_some_and(|policy| policy.needs_format_5())
+            && !tenancy::formats::is_format_5(&*self.control.kv).await?
+        {
+            let cause = "a statement without the ARN of a queue as its Resource needs format 5: run `undercroft upgrade \
+                         finalize` first";
+            self.refuse(path, cause.to_owned());
+        }
+        Ok(())
     }
 
     fn queue_steps(

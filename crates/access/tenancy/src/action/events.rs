@@ -39,6 +39,12 @@ actions! {
     DeleteMessage: QueueRef = "sqs:DeleteMessage", Write;
     /// Change the time at which received messages return.
     ChangeMessageVisibility: QueueRef = "sqs:ChangeMessageVisibility", Write;
+    /// Start a task that sends the messages of a dead-letter queue back.
+    StartMessageMoveTask: QueueRef = "sqs:StartMessageMoveTask", Write;
+    /// Stop such a task.
+    CancelMessageMoveTask: QueueRef = "sqs:CancelMessageMoveTask", Write;
+    /// List such tasks.
+    ListMessageMoveTasks: QueueRef = "sqs:ListMessageMoveTasks", Read;
     /// Create a webhook.
     CreateTopic: IamResource = "sns:CreateTopic", Write;
     /// Change a webhook, by a CreateTopic with its name.

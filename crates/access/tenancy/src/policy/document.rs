@@ -29,6 +29,11 @@ impl Policy {
         Ok(Self { statements, is_of_minio: implied::has_minio_id(text) })
     }
 
+    /// Whether release 0.4 cannot parse it, and would therefore deny everything.
+    pub fn needs_format_5(&self) -> bool {
+        self.statements.iter().any(|statement| statement.has_loose_resource)
+    }
+
     /// Denies everything to everyone. It stands in for a stored policy that cannot be read.
     pub fn deny_all() -> Self {
         let statement = PolicyStatement {
@@ -37,6 +42,7 @@ impl Policy {
             actions: ElementList::everything(),
             resources: ElementList::everything(),
             resources_need: KnowledgeLevel::Caller,
+            has_loose_resource: false,
             principals: None,
             conditions: Vec::new(),
         };

@@ -124,18 +124,28 @@ impl StatementParser<'_> {
         let (list, is_negated) =
             choose("Action", action, not_action)?.ok_or_else(|| missing("Action"))?;
         let actions = ElementList { items: list.one_or_more(|it| self.action(it))?, is_negated };
+        let is_of_queue = self.kind == PolicyKind::Queue;
+        let mut has_loose_resource = false;
         let resources = match (choose("Resource", resource, not_resource)?, self.kind) {
             (None, PolicyKind::Trust) => ElementList::everything(),
+            // SQS stores such a statement, and does not document its effect. So it counts only against the caller.
+            (None, PolicyKind::Queue) => {
+                has_loose_resource = true;
+                if is_allow { ElementList::nothing() } else { ElementList::everything() }
+            }
             (None, _) => return Err(missing("Resource")),
             (Some((list, _)), PolicyKind::Trust) => {
                 return Err(list.error("Has prohibited field Resource"));
             }
             (Some((list, is_negated)), _) => {
                 let restricts = is_allow == is_negated;
-                ElementList {
-                    items: list.one_or_more(|it| self.resource(it, restricts))?,
-                    is_negated,
-                }
+                let patterns = list.one_or_more(|it| match self.resource(it, restricts) {
+                    // SQS stores any text here. A mistake in a restriction would lift it, so that is still refused.
+                    Err(_) if is_of_queue && !restricts => it.text().map(|_| None),
+                    pattern => pattern.map(Some),
+                })?;
+                has_loose_resource = patterns.iter().any(Option::is_none);
+                ElementList { items: patterns.into_iter().flatten().collect(), is_negated }
             }
         };
         let principals = match choose("Principal", who, not_who)? {
@@ -150,6 +160,7 @@ impl StatementParser<'_> {
             is_allow,
             actions,
             resources_need: variables.map(PolicyKey::needs).max().unwrap_or_default(),
+            has_loose_resource,
             resources,
             principals,
             conditions: conditions.transpose()?.unwrap_or_default(),

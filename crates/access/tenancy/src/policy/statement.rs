@@ -22,6 +22,11 @@ impl<T> ElementList<T> {
         Self { items: Vec::new(), is_negated: true }
     }
 
+    /// The list that includes nothing.
+    pub(super) fn nothing() -> Self {
+        Self { items: Vec::new(), is_negated: false }
+    }
+
     fn includes(&self, matches: impl FnMut(&T) -> bool) -> bool {
         self.items.iter().any(matches) != self.is_negated
     }
@@ -35,6 +40,8 @@ pub(super) struct PolicyStatement {
     pub(super) resources: ElementList<ArnPattern>,
     /// The highest level that a variable in `resources` needs.
     pub(super) resources_need: KnowledgeLevel,
+    /// Set for a statement of a queue's policy whose `Resource` is missing or has a text that is no ARN of a queue.
+    pub(super) has_loose_resource: bool,
     /// `None` in a policy that is attached to its principal.
     pub(super) principals: Option<ElementList<PolicyPrincipal>>,
     pub(super) conditions: Vec<KeyCondition>,
