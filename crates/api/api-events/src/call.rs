@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 
 use bucket_rules::EventTarget;
 use events::{EventError, EventQueue, Events};
+use http::StatusCode;
 use serde_json::Value;
 use tenancy::action::{Action, Unconditional};
 use tenancy::metering::Resource;
@@ -14,7 +15,7 @@ use tenancy::{
 use tokio::sync::watch;
 use types::{AccountId, QueueName};
 
-use crate::error::{ApiError, ApiResult};
+use crate::error::{ApiError, ApiResult, clip};
 
 pub(crate) struct EventCall<'a> {
     pub(crate) events: &'a Events,
@@ -26,6 +27,8 @@ pub(crate) struct EventCall<'a> {
     pub(crate) keys: KeyValues,
     /// The scheme and the host by which the client has reached this server.
     pub(crate) origin: String,
+    /// The request's `X-Amzn-Trace-Id`.
+    pub(crate) trace_header: Option<&'a str>,
     pub(crate) input: Value,
 }
 
@@ -73,14 +76,24 @@ impl EventCall<'_> {
     /// The place of a queue of `owner`, by default of the caller's tenant.
     pub(crate) fn address(&self, owner: Option<&str>, name: &str) -> ApiResult<QueueAddress> {
         let owner = match owner {
-            Some(account) => account.parse().map_err(|_| Refusal::AccessDenied)?,
+            Some(account) => account.parse().map_err(|_| self.invalid_address(name))?,
             None => self.principal.account,
         };
         let name = QueueName::new(name).map_err(|_| EventError::NoQueue(clip(name)))?;
         Ok(QueueAddress { owner, name })
     }
 
-    /// The place that `QueueUrl` names. The URL's host does not matter.
+    fn invalid_address(&self, name: &str) -> ApiError {
+        let message = format!(
+            "The address of the queue has no account number. The URL of this tenant's queue is {}/{}/{}.",
+            clip(&self.origin),
+            self.principal.account,
+            clip(name)
+        );
+        ApiError::new("InvalidAddress", message).with_status(StatusCode::NOT_FOUND)
+    }
+
+    /// The place that `QueueUrl` names. The URL's host does not matter, and a bare name is one of the caller's tenant.
     fn address_in_url(&self) -> ApiResult<QueueAddress> {
         let mut parts = text(&self.input, "QueueUrl")?.trim_end_matches('/').rsplit('/');
         let name = parts.next().unwrap_or_default();
@@ -97,7 +110,21 @@ impl EventCall<'_> {
         let keys = self.keys.clone().with(keys);
         let proof =
             self.gate.authorize_queue::<A>(&self.principal, &self.context, keys, address.clone());
-        Ok(proof.await?.into_resource())
+        Ok(proof.await.map_err(|refusal| self.refused(address, refusal))?.into_resource())
+    }
+
+    /// A URL from another server has another account, and a bare denial would send its user to the policies.
+    fn refused(&self, address: &QueueAddress, refusal: Refusal) -> ApiError {
+        let is_foreign = address.owner != self.principal.account;
+        let needs_hint = is_foreign && matches!(refusal, Refusal::AccessDenied);
+        let mut error = ApiError::from(refusal);
+        if needs_hint {
+            error.message += &format!(
+                ": the queue's URL names the account {}, and the key belongs to {}",
+                address.owner, self.principal.account
+            );
+        }
+        error
     }
 
     /// The queue at `address`, if the caller may do `A` to it. Its owner pays for the request.
@@ -108,11 +135,17 @@ impl EventCall<'_> {
     ) -> ApiResult<OpenedQueue> {
         let found = self.may_queue::<A>(address, keys).await?;
         let queue = EventQueue::authorized(&found)?;
+        self.charge(&queue).await?;
+        Ok(OpenedQueue { queue, caller_id: found.caller_id })
+    }
+
+    /// Counts the request in the usage of `queue`.
+    pub(crate) async fn charge(&self, queue: &EventQueue) -> ApiResult<()> {
         // Release 0.3 cannot read a history of usage that names a queue.
         if self.is_format_4().await? {
             front::charge(queue.tenant, Resource::Queue(queue.name.clone()));
         }
-        Ok(OpenedQueue { queue, caller_id: found.caller_id })
+        Ok(())
     }
 
     /// [`Self::open`] for the queue of `QueueUrl`, whose policy may admit other tenants.
@@ -129,17 +162,14 @@ impl EventCall<'_> {
     ) -> ApiResult<EventQueue> {
         let address = self.address_in_url()?;
         if address.owner != self.principal.account {
-            return Err(Refusal::AccessDenied.into());
+            return Err(self.refused(&address, Refusal::AccessDenied));
         }
         Ok(self.open::<A>(&address, keys).await?.queue)
     }
 }
 
 pub(crate) fn text<'v>(input: &'v Value, name: &str) -> ApiResult<&'v str> {
-    let missing = || {
-        ApiError::new("MissingParameter", format!("The request must contain the parameter {name}."))
-    };
-    input[name].as_str().ok_or_else(missing)
+    input[name].as_str().ok_or_else(|| ApiError::missing(name))
 }
 
 /// The texts of a list, which may be absent.
@@ -176,11 +206,14 @@ pub(crate) fn number(
     match value.as_u64().or_else(|| value.as_str()?.parse().ok()) {
         None if value.is_null() => Ok(None),
         Some(number) if range.contains(&number) => Ok(Some(number)),
-        _ => Err(ApiError::invalid(format!(
-            "{name} must be a number from {} to {}.",
-            range.start(),
-            range.end()
-        ))),
+        _ => {
+            let reason = match range.into_inner() {
+                (0, max) => format!("Must be >= 0 and <= {max}, if provided"),
+                (min, max) => format!("Must be between {min} and {max}, if provided"),
+            };
+            let shown = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+            Err(ApiError::invalid_member(name, &shown, &reason))
+        }
     }
 }
 
@@ -199,9 +232,4 @@ pub(crate) fn refuse_unbuilt(name: &str, value: &Value) -> ApiResult<()> {
     Err(ApiError::not_implemented(format!(
         "The member {name} is not implemented. Nothing was changed."
     )))
-}
-
-/// The client's own text, short enough for a message.
-pub(crate) fn clip(text: &str) -> String {
-    text.chars().filter(|it| !it.is_control()).take(80).collect()
 }

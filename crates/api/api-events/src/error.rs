@@ -17,7 +17,10 @@ pub(crate) struct ApiError {
     pub(crate) message: String,
 }
 
-const NO_QUEUE: &str = "AWS.SimpleQueueService.NonExistentQueue";
+pub(crate) const NO_QUEUE: &str = "AWS.SimpleQueueService.NonExistentQueue";
+/// A request in the query protocol has no `Action`.
+pub(crate) const NO_OPERATION: &str = "UnknownOperationException";
+const QUOTED_MAX_CHARS: usize = 256;
 
 impl ApiError {
     pub(crate) fn new(code: &'static str, message: impl Into<String>) -> Self {
@@ -28,11 +31,26 @@ impl ApiError {
         Self::new("InvalidParameterValue", message)
     }
 
+    /// AWS's form for a member with a wrong value. `value` may be the client's own text.
+    pub(crate) fn invalid_member(name: &str, value: &str, reason: &str) -> Self {
+        let value: String = value.chars().filter(is_quotable).take(QUOTED_MAX_CHARS).collect();
+        Self::invalid(format!("Value {value} for parameter {name} is invalid. Reason: {reason}."))
+    }
+
+    pub(crate) fn missing(name: &str) -> Self {
+        Self::new("MissingParameter", format!("The request must contain the parameter {name}."))
+    }
+
+    pub(crate) fn invalid_action(name: &str) -> Self {
+        let message = format!("The action {} is not valid for this endpoint.", clip(name));
+        Self::new("InvalidAction", message)
+    }
+
     pub(crate) fn not_implemented(message: impl Into<String>) -> Self {
         Self::new("NotImplemented", message).with_status(StatusCode::NOT_IMPLEMENTED)
     }
 
-    fn with_status(self, status: StatusCode) -> Self {
+    pub(crate) fn with_status(self, status: StatusCode) -> Self {
         Self { status, ..self }
     }
 
@@ -67,6 +85,8 @@ impl ApiError {
         match self.code {
             NO_QUEUE => "QueueDoesNotExist",
             "QueueAlreadyExists" => "QueueNameExists",
+            "InvalidParameterValue" => "InvalidParameterValueException",
+            "MissingParameter" => "MissingRequiredParameterException",
             code => code.trim_start_matches("AWS.SimpleQueueService."),
         }
     }
@@ -76,24 +96,31 @@ impl ApiError {
     }
 }
 
+/// The client's own text, short enough for a message.
+pub(crate) fn clip(text: &str) -> String {
+    text.chars().filter(is_quotable).take(80).collect()
+}
+
+/// An error in XML cannot have the others.
+fn is_quotable(letter: &char) -> bool {
+    !letter.is_control() && !matches!(letter, '\u{fffe}' | '\u{ffff}')
+}
+
 impl From<EventError> for ApiError {
     fn from(error: EventError) -> Self {
         let message = error.to_string();
         match error {
-            EventError::NoQueue(_) => Self::new(NO_QUEUE, message),
+            EventError::NoQueue(_) => Self::new(NO_QUEUE, "The specified queue does not exist."),
             EventError::NoTarget(_) => {
                 Self::new("NotFound", message).with_status(StatusCode::NOT_FOUND)
             }
             EventError::Exists(_) => Self::new("QueueAlreadyExists", message),
-            EventError::StaleReceipt => {
-                Self::new("AWS.SimpleQueueService.MessageNotInflight", message)
-            }
             EventError::TooMany(..)
             | EventError::QueueFull { .. }
             | EventError::QueuesFull(_)
             | EventError::Quota(_) => Self::new("OverLimit", message),
             EventError::Policy(_) => Self::new("InvalidAttributeValue", message),
-            EventError::NeedsFormat4(_) => {
+            EventError::NeedsFormat4(_) | EventError::NeedsFormat5(_) => {
                 Self::new("AWS.SimpleQueueService.UnsupportedOperation", message)
             }
             _ => Self::of_kind(error.kind(), &error),

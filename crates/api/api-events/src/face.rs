@@ -8,17 +8,18 @@ use front::{Api, Budget, Exchange, Face, IncomingBody, ReplyBody, receive};
 use futures::future::BoxFuture;
 use http::header::{self, HeaderValue};
 use http::request::Parts;
-use http::{Request, Response, StatusCode};
+use http::{Method, Request, Response, StatusCode};
 use serde_json::{Value, json};
 use tenancy::{Credentials, Gate};
 use tokio::sync::watch;
+use types::AccountId;
 
-use crate::call::{EventCall, clip};
-use crate::error::{ApiError, ApiResult};
+use crate::call::EventCall;
+use crate::error::{ApiError, ApiResult, NO_OPERATION, clip};
 use crate::{query, sns, sqs};
 
-/// Both protocols may take three bytes for each byte of a message.
-const SEND_BODY_MAX_BYTES: usize = 4 << 20;
+/// JSON may take six bytes for each byte of a message, as in `\u003c`.
+const SEND_BODY_MAX_BYTES: usize = 7 << 20;
 /// For a policy and tags.
 const SETTINGS_BODY_MAX_BYTES: usize = 256 << 10;
 /// For all other requests. A shorter reply takes nothing from the budget.
@@ -45,7 +46,7 @@ impl Face for EventsFace {
     }
 
     fn claims(&self, head: &Parts) -> bool {
-        Service::SQS.is_named_by(&head.headers) || Service::SNS.is_named_by(&head.headers)
+        signed_service(head).is_some()
     }
 
     /// Every request has a signature. The S3 address answers the preflights of SQS together with those of DynamoDB.
@@ -60,8 +61,7 @@ impl Face for EventsFace {
     ) -> BoxFuture<'a, Response<ReplyBody>> {
         Box::pin(async move {
             let (head, body) = request.into_parts();
-            let service =
-                if Service::SQS.is_named_by(&head.headers) { Service::SQS } else { Service::SNS };
+            let service = signed_service(&head).unwrap_or(Service::SQS);
             let answer = self.run(&head, body, service, exchange).await;
             let mut reply = Response::new(ReplyBody::Empty);
             if let Err(error) = &answer {
@@ -87,6 +87,11 @@ impl Face for EventsFace {
                 }
             };
             reply.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(media_type));
+            // A GET of a presigned URL sends or receives, so no cache may answer its repetition.
+            if head.method == Method::GET {
+                let no_store = HeaderValue::from_static("no-store");
+                reply.headers_mut().insert(header::CACHE_CONTROL, no_store);
+            }
             *reply.body_mut() = reply_body(text, &self.bodies.of(exchange.claimant())).await;
             reply
         })
@@ -130,13 +135,7 @@ impl EventsFace {
         // A long poll keeps its small input for a long time, and must not keep the memory from senders.
         let _memory = Some(memory).filter(|_| body.len() > SMALL_BODY_MAX_BYTES);
         drop(body);
-        let operations = if service == Service::SQS { sqs::OPERATIONS } else { sns::OPERATIONS };
-        let operation = operations.iter().find(|it| **it == name).ok_or_else(|| {
-            let (name, built) = (clip(&name), operations.join(", "));
-            ApiError::not_implemented(format!(
-                "{name} is not implemented. The operations are: {built}."
-            ))
-        })?;
+        let operation = find_operation(service, &name)?;
         exchange.set_operation(operation);
         exchange.admit(Some(principal.account)).await?;
         let host = head.headers.get(header::HOST).and_then(|host| host.to_str().ok());
@@ -149,13 +148,42 @@ impl EventsFace {
         );
         let (events, gate, stopped, keys) =
             (&self.events, &self.gate, &self.stopped, front::client_keys(&head.headers));
-        let call = EventCall { events, gate, stopped, principal, context, keys, origin, input };
+        let trace_header = front::trace_header(&head.headers);
+        let call = EventCall {
+            events,
+            gate,
+            stopped,
+            principal,
+            context,
+            keys,
+            origin,
+            trace_header,
+            input,
+        };
         let output = match service {
             Service::SQS => Box::pin(sqs::run(&call, operation, exchange)).await?,
             _ => Box::pin(sns::run(&call, operation)).await?,
         };
         Ok((operation, output))
     }
+}
+
+fn signed_service(head: &Parts) -> Option<Service> {
+    let is_signed = |it: &Service| it.is_named_by(&head.headers) || it.is_presigned_by(head);
+    [Service::SQS, Service::SNS].into_iter().find(is_signed)
+}
+
+/// All operations of SQS are built, so another name is a mistake.
+fn find_operation(service: Service, name: &str) -> ApiResult<&'static str> {
+    let find = |operations: &[&'static str]| operations.iter().copied().find(|it| *it == name);
+    if service == Service::SQS {
+        return find(sqs::OPERATIONS).ok_or_else(|| ApiError::invalid_action(name));
+    }
+    find(sns::OPERATIONS).ok_or_else(|| {
+        let built = sns::OPERATIONS.join(", ");
+        let message = format!("{} is not implemented. The operations are: {built}.", clip(name));
+        ApiError::not_implemented(message)
+    })
 }
 
 /// A long reply holds memory of `budget`, because its client may read slowly. Its messages count as received already, so
@@ -194,14 +222,7 @@ fn count_values(json: &[u8]) -> usize {
 
 /// The operation's name and input, in either protocol.
 fn read_input(head: &Parts, body: &[u8]) -> ApiResult<(String, Value)> {
-    let Some(target) = head.headers.get(TARGET) else {
-        let mut input = query::input(head.uri.query().unwrap_or_default().as_bytes(), body)?;
-        // Older clients post to the queue's URL.
-        if input["QueueUrl"].is_null() {
-            input["QueueUrl"] = head.uri.path().into();
-        }
-        return Ok((crate::call::text(&input, "Action")?.to_owned(), input));
-    };
+    let Some(target) = head.headers.get(TARGET) else { return read_form(head, body) };
     let name = target.to_str().unwrap_or_default().trim_start_matches("AmazonSQS.");
     if count_values(body) > JSON_VALUES_MAX {
         return Err(ApiError::invalid(format!("A request has at most {JSON_VALUES_MAX} values.")));
@@ -211,6 +232,25 @@ fn read_input(head: &Parts, body: &[u8]) -> ApiResult<(String, Value)> {
         name.to_owned(),
         input.ok_or_else(|| ApiError::invalid("The body must be a JSON object."))?,
     ))
+}
+
+fn read_form(head: &Parts, body: &[u8]) -> ApiResult<(String, Value)> {
+    let mut input = query::input(head.uri.query().unwrap_or_default().as_bytes(), body)?;
+    let Some(name) = input["Action"].as_str().map(str::to_owned) else {
+        let error = ApiError::new(NO_OPERATION, "The request has no Action.");
+        return Err(error.with_status(StatusCode::NOT_FOUND));
+    };
+    let path = head.uri.path();
+    let account = path.trim_matches('/').split_once('/').map(|(account, _)| account);
+    let is_queue_url = account.is_some_and(|account| account.parse::<AccountId>().is_ok());
+    if is_queue_url && matches!(name.as_str(), "CreateQueue" | "ListQueues") {
+        return Err(ApiError::invalid_action(&name));
+    }
+    // Older clients post to the queue's URL.
+    if input["QueueUrl"].is_null() && path != "/" {
+        input["QueueUrl"] = path.into();
+    }
+    Ok((name, input))
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //! one of them.
 //!
 //! SQS has a JSON and a query protocol, SNS only the second. Operations take and give JSON, and `query` translates.
-//! Every other operation of both services answers "not implemented".
+//! Every other operation of SNS answers "not implemented".
 
 mod call;
 mod error;

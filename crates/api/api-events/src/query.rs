@@ -6,7 +6,7 @@ use front::signature::Service;
 use serde_json::{Map, Value, json};
 use xml::EscapeStyle;
 
-use crate::error::{ApiError, ApiResult};
+use crate::error::{ApiError, ApiResult, NO_OPERATION, NO_QUEUE};
 
 /// A batch of ten messages with ten attributes each has about 400.
 const FIELDS_MAX: usize = 1024;
@@ -122,6 +122,9 @@ pub(crate) fn reply(
     answer: &ApiResult<(&'static str, Value)>,
     request: &str,
 ) -> String {
+    if answer.as_ref().is_err_and(|error| error.code == NO_OPERATION) {
+        return format!("<{NO_OPERATION}/>");
+    }
     let namespace = match service {
         Service::SQS => "http://queue.amazonaws.com/doc/2012-11-05/",
         _ => "http://sns.amazonaws.com/doc/2010-03-31/",
@@ -135,9 +138,16 @@ pub(crate) fn reply(
             xml.element("ResponseMetadata", &json!({ "RequestId": request }));
         }
         Err(error) => {
-            let error =
-                json!({ "Type": error.fault(), "Code": error.code, "Message": error.message });
-            xml.element("Error", &error);
+            let message = match error.code {
+                NO_QUEUE => "The specified queue does not exist for this wsdl version.",
+                _ => &error.message,
+            };
+            let mut fields =
+                json!({ "Type": error.fault(), "Code": error.code, "Message": message });
+            if service == Service::SQS {
+                fields["Detail"] = json!({});
+            }
+            xml.element("Error", &fields);
             xml.element("RequestId", &request.into());
         }
     }
@@ -162,6 +172,9 @@ impl XmlForm {
     }
 
     fn element(&mut self, name: &str, value: &Value) {
+        if value.as_object().is_some_and(Map::is_empty) {
+            return self.text.extend(["<", name, "/>"]);
+        }
         self.open(name);
         match value {
             Value::Object(fields) => fields.iter().for_each(|(name, it)| self.field(name, it)),
@@ -182,7 +195,7 @@ impl XmlForm {
         }
         let member = match name {
             _ if !self.is_flat => if is_map { "entry" } else { "member" }.to_owned(),
-            "Successful" => format!("{}ResultEntry", self.operation),
+            "Successful" | "Results" => format!("{}ResultEntry", self.operation),
             "Failed" => "BatchResultErrorEntry".to_owned(),
             "queueUrls" => "QueueUrl".to_owned(),
             _ => name.trim_end_matches('s').to_owned(),

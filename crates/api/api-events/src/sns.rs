@@ -5,8 +5,8 @@ use events::{EventError, NatsOptions, NewTarget};
 use serde_json::{Value, json};
 use tenancy::action::events as action;
 
-use crate::call::{EventCall, clip, refuse_unbuilt, text};
-use crate::error::{ApiError, ApiResult};
+use crate::call::{EventCall, refuse_unbuilt, text};
+use crate::error::{ApiError, ApiResult, clip};
 
 pub(crate) const OPERATIONS: &[&str] =
     &["CreateTopic", "DeleteTopic", "ListTopics", "GetTopicAttributes"];
@@ -58,8 +58,9 @@ async fn create(call: &EventCall<'_>) -> ApiResult<Value> {
     }
     let attribute = |name: &str| attributes[name].as_str().map(str::to_owned);
     let missing = || {
-        ApiError::invalid(
-            "A topic here is one webhook: give its URL as the attribute push-endpoint.",
+        ApiError::not_implemented(
+            "Topics with subscriptions are not implemented. A topic here is one webhook: give its URL as the attribute \
+             push-endpoint.",
         )
     };
     let new = NewTarget {

@@ -4,6 +4,7 @@ mod attributes;
 mod batch;
 mod content;
 mod messages;
+mod moves;
 pub(crate) mod preview;
 mod queues;
 mod tags;
@@ -35,6 +36,10 @@ pub(crate) const OPERATIONS: &[&str] = &[
     "DeleteMessageBatch",
     "ChangeMessageVisibility",
     "ChangeMessageVisibilityBatch",
+    "StartMessageMoveTask",
+    "CancelMessageMoveTask",
+    "ListMessageMoveTasks",
+    "PeekMessages",
 ];
 const VISIBILITY_MAX_S: u64 = 12 * 3600;
 const WAIT_MAX_S: u64 = 20;
@@ -66,6 +71,10 @@ pub(crate) async fn run(
         "DeleteMessageBatch" => messages::delete_batch(call).await,
         "ChangeMessageVisibility" => messages::change_visibility(call).await,
         "ChangeMessageVisibilityBatch" => messages::change_visibility_batch(call).await,
-        _ => Err(ApiError::not_implemented(format!("{operation} is not implemented."))),
+        "StartMessageMoveTask" => moves::start(call).await,
+        "CancelMessageMoveTask" => moves::cancel(call).await,
+        "ListMessageMoveTasks" => moves::list(call).await,
+        "PeekMessages" => messages::peek(call).await,
+        _ => Err(ApiError::invalid_action(operation)),
     }
 }

@@ -149,6 +149,8 @@ kinds! {
     PRICES: "/prices", Json;
     /// A queue of events: by account and name.
     QUEUE: "/queues/*/*", Json;
+    /// The tasks that send the dead letters of a queue back: by the queue's id.
+    QUEUE_MOVES: "/queue-moves/*", Json;
     /// The quota and rate limits of a tenant.
     QUOTA: "/quotas/*", Json;
     /// How far blobs are moved to where the layout wants them.

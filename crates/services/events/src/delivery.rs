@@ -14,7 +14,7 @@ use crate::error::EventError;
 use crate::handle::{Events, record_key, target_of};
 use crate::message::{EventSource, MessageForm};
 use crate::nats::NatsPublisher;
-use crate::queues::EventQueue;
+use crate::queues::{EventQueue, MessageContent};
 use crate::targets::PushKind;
 use crate::webhook::SignedWebhook;
 
@@ -155,7 +155,10 @@ impl FeedSink for EventSink {
         );
         let sent = match &self.receiver {
             EventReceiver::Queue(queue) => {
-                let queued = self.events.enqueue_event(queue, &self.source.bucket, id, body).await;
+                let trace_header = change.request.trace_header;
+                let content = MessageContent { trace_header, ..MessageContent::of_event(body) };
+                let queued =
+                    self.events.enqueue_event(queue, &self.source.bucket, id, content).await;
                 queued.map(|()| DeliveryOutcome::Done).map_err(|it| it.to_string())
             }
             EventReceiver::Webhook(sender) => {

@@ -28,8 +28,8 @@ pub enum EventError {
     /// The tenant has the most queues or targets that it may have.
     #[error("a tenant has at most {0} {1}: delete one first")]
     TooMany(usize, &'static str),
-    /// The message is not under way with this receipt.
-    #[error("the message was deleted, has returned to the queue, or was received again")]
+    /// The queue has no message that was received with this receipt.
+    #[error("the message was deleted, or has moved to another queue")]
     StaleReceipt,
     /// The cluster uses an older format.
     #[error("events need format 3: upgrade all machines, then run `undercroft upgrade finalize`")]
@@ -39,6 +39,11 @@ pub enum EventError {
         "{0} needs format 4, so nothing was changed: upgrade all machines, then run `undercroft upgrade finalize`"
     )]
     NeedsFormat4(&'static str),
+    /// The same for format 5.
+    #[error(
+        "{0} needs format 5, so nothing was changed: upgrade all machines, then run `undercroft upgrade finalize`"
+    )]
+    NeedsFormat5(&'static str),
     /// The queue has no room for the messages.
     #[error(
         "the queue {name} is full, so nothing was sent: it holds at most {messages_max} messages and {limit}. Receive \
@@ -94,6 +99,7 @@ impl EventError {
             | Self::TooMany(..)
             | Self::NotFinalized
             | Self::NeedsFormat4(_)
+            | Self::NeedsFormat5(_)
             | Self::QueueFull { .. }
             | Self::QueuesFull(_)
             | Self::Quota(_) => ErrorKind::Conflict,

@@ -22,10 +22,12 @@ pub use handle::{EventRoute, Events, ReplayOutcome};
 pub use leftovers::{has_queues_of_clients, leftover_events, leftover_queues};
 pub use nats::NatsOptions;
 pub use queues::{
-    BATCH_MAX_BYTES, BATCH_MAX_MESSAGES, DeadLetterSources, EventQueue, KeptQueue,
-    MessageAttribute, MessageClaim, MessageContent, MessageReceipt, NewMessage, QueueFault,
-    QueueFill, QueueHolding, QueueLength, QueueLimit, QueuePermission, QueueSettings, QueueSweeper,
-    QueuedMessage, ReceiveOptions, RedrivePolicy, check_queues, queue_definition, queue_holdings,
+    BATCH_MAX_BYTES, BATCH_MAX_MESSAGES, DeadLetterSources, EventQueue, KeptQueue, MOVES_KEPT,
+    MessageAttribute, MessageClaim, MessageContent, MessageReceipt, MessageState, MoveFailure,
+    MoveState, MoveTask, NewMessage, NewMove, PeekedMessage, PeekedPage, QueueFault, QueueFill,
+    QueueHolding, QueueLength, QueueLimit, QueueMover, QueuePermission, QueueSettings,
+    QueueSweeper, QueuedMessage, ReceiveOptions, RedrivePolicy, check_queues, queue_definition,
+    queue_holdings,
 };
 pub use targets::{NewTarget, PushKind, PushTarget};
 pub use watch::BucketWatch;

@@ -13,8 +13,8 @@ use tenancy::identity::StoredPolicy;
 use types::{AccountId, QueueName};
 
 use super::{DELAY_MAX_S, VISIBILITY_MAX_S, WAIT_MAX_S};
-use crate::call::{EventCall, clip, entries, number, texts};
-use crate::error::{ApiError, ApiResult};
+use crate::call::{EventCall, entries, number, texts};
+use crate::error::{ApiError, ApiResult, clip};
 
 const RETENTION_MAX_S: u64 = 14 * 24 * 3600;
 const RECEIPTS_DEFAULT: u64 = 10;
@@ -27,8 +27,8 @@ const NAMES: &str = "All ApproximateNumberOfMessages ApproximateNumberOfMessages
     MessageRetentionPeriod Policy QueueArn ReceiveMessageWaitTimeSeconds RedriveAllowPolicy RedrivePolicy \
     SqsManagedSseEnabled VisibilityTimeout";
 
-/// The changes that a request's `Attributes` ask for.
-pub(super) struct AttributeChanges(Vec<AttributeChange>);
+/// The changes that a request's `Attributes` ask for, each with the attribute's name.
+pub(super) struct AttributeChanges(Vec<(String, AttributeChange)>);
 
 enum AttributeChange {
     Visibility(u64),
@@ -47,7 +47,7 @@ fn is_attribute(name: &str) -> bool {
 }
 
 fn unknown_name(name: &str) -> ApiError {
-    ApiError::new("InvalidAttributeName", format!("A queue has no attribute {}.", clip(name)))
+    ApiError::new("InvalidAttributeName", format!("Unknown Attribute {}.", clip(name)))
 }
 
 fn invalid_value(message: impl Into<String>) -> ApiError {
@@ -55,7 +55,22 @@ fn invalid_value(message: impl Into<String>) -> ApiError {
 }
 
 fn bounded(input: &Value, name: &str, range: RangeInclusive<u64>) -> ApiResult<Option<u64>> {
-    number(input, name, range).map_err(|error| invalid_value(error.message))
+    let message = format!("{name} must be a number from {} to {}.", range.start(), range.end());
+    number(input, name, range).map_err(|_| invalid_value(message))
+}
+
+/// Refuses the attributes of a new queue if they ask for a FIFO queue.
+pub(super) fn refuse_fifo(attributes: &Value) -> ApiResult<()> {
+    match attributes["FifoQueue"].as_str() {
+        Some(text) if text.eq_ignore_ascii_case("true") => Err(fifo_is_unbuilt()),
+        _ => Ok(()),
+    }
+}
+
+pub(super) fn fifo_is_unbuilt() -> ApiError {
+    ApiError::not_implemented(
+        "FIFO queues are not implemented. Remove FifoQueue and the ending .fifo.",
+    )
 }
 
 impl AttributeChanges {
@@ -71,7 +86,7 @@ impl AttributeChanges {
         let mut changes = Vec::new();
         for (name, value) in entries(attributes, "Attributes")? {
             let number = |range| bounded(attributes, name, range);
-            changes.extend(match (name.as_str(), value.as_str()) {
+            let change = match (name.as_str(), value.as_str()) {
                 ("VisibilityTimeout", _) => {
                     number(0..=VISIBILITY_MAX_S)?.map(AttributeChange::Visibility)
                 }
@@ -88,9 +103,7 @@ impl AttributeChanges {
                 ("RedrivePolicy", Some("")) => Some(AttributeChange::Redrive(None)),
                 ("RedriveAllowPolicy", Some("")) => Some(AttributeChange::Sources(None)),
                 (name, _) if !is_attribute(name) => return Err(unknown_name(name)),
-                (_, Some(""))
-                | ("KmsDataKeyReusePeriodSeconds", Some("300"))
-                | ("ContentBasedDeduplication" | "FifoQueue", Some("false")) => None,
+                (_, Some("")) | ("KmsDataKeyReusePeriodSeconds", Some("300")) => None,
                 ("DelaySeconds", _) => number(0..=DELAY_MAX_S)?.map(AttributeChange::Delay),
                 (_, None) => return Err(invalid_value(format!("{} must be a text.", clip(name)))),
                 ("SqsManagedSseEnabled", Some(text)) => managed_sse(events, text).await?,
@@ -99,36 +112,59 @@ impl AttributeChanges {
                     Some(AttributeChange::Policy(Some(policy)))
                 }
                 ("RedrivePolicy", Some(text)) => {
-                    Some(AttributeChange::Redrive(Some(parse_redrive(tenant, text)?)))
+                    // AWS has this code here, unlike for the other attributes.
+                    let redrive =
+                        parse_redrive(tenant, text).map_err(|it| ApiError::invalid(it.message))?;
+                    Some(AttributeChange::Redrive(Some(redrive)))
                 }
                 ("RedriveAllowPolicy", Some(text)) => {
                     Some(AttributeChange::Sources(Some(parse_sources(tenant, text)?)))
                 }
-                _ => {
-                    let message = format!("The attribute {} is not implemented.", clip(name));
+                ("KmsMasterKeyId" | "KmsDataKeyReusePeriodSeconds", _) => {
+                    let message = format!("The attribute {name} is not implemented.");
                     return Err(ApiError::not_implemented(message));
                 }
-            });
+                ("DeduplicationScope" | "FifoThroughputLimit", _) => {
+                    let message =
+                        format!("You can specify the {name} only when FifoQueue is set to true.");
+                    return Err(ApiError::new("InvalidAttributeName", message));
+                }
+                // The others belong to FIFO queues, or can only be read.
+                _ => return Err(unknown_name(name)),
+            };
+            changes.extend(change.map(|change| (name.clone(), change)));
         }
         Ok(Self(changes))
     }
 
     pub(super) fn apply(&self, settings: &mut QueueSettings) {
-        for change in &self.0 {
-            match change {
-                AttributeChange::Visibility(seconds) => settings.visibility_s = *seconds,
-                AttributeChange::Retention(seconds) => settings.retention_s = *seconds,
-                AttributeChange::Wait(seconds) => settings.wait_s = *seconds,
-                AttributeChange::MessageMax(bytes) => settings.message_max_bytes = Some(*bytes),
-                AttributeChange::Delay(seconds) => settings.delay_s = *seconds,
-                AttributeChange::ManagedSse(is_on) => settings.managed_sse = Some(*is_on),
-                AttributeChange::Policy(Some(new)) if has_policy(settings, new) => {}
-                AttributeChange::Policy(policy) => settings.policy.clone_from(policy),
-                AttributeChange::Redrive(redrive) => settings.redrive.clone_from(redrive),
-                AttributeChange::Sources(sources) => {
-                    settings.dead_letter_sources.clone_from(sources);
-                }
-            }
+        self.0.iter().for_each(|(_, change)| change.apply(settings));
+    }
+
+    /// The name of the first attribute that has another value in `settings`.
+    pub(super) fn first_difference(&self, settings: &QueueSettings) -> Option<&str> {
+        let differs = |change: &AttributeChange| {
+            let mut changed = settings.clone();
+            change.apply(&mut changed);
+            changed != *settings
+        };
+        self.0.iter().find(|(_, change)| differs(change)).map(|(name, _)| name.as_str())
+    }
+}
+
+impl AttributeChange {
+    fn apply(&self, settings: &mut QueueSettings) {
+        match self {
+            Self::Visibility(seconds) => settings.visibility_s = *seconds,
+            Self::Retention(seconds) => settings.retention_s = *seconds,
+            Self::Wait(seconds) => settings.wait_s = *seconds,
+            Self::MessageMax(bytes) => settings.message_max_bytes = Some(*bytes),
+            Self::Delay(seconds) => settings.delay_s = *seconds,
+            Self::ManagedSse(is_on) => settings.managed_sse = Some(*is_on),
+            Self::Policy(Some(new)) if has_policy(settings, new) => {}
+            Self::Policy(policy) => settings.policy.clone_from(policy),
+            Self::Redrive(redrive) => settings.redrive.clone_from(redrive),
+            Self::Sources(sources) => settings.dead_letter_sources.clone_from(sources),
         }
     }
 }
@@ -162,7 +198,7 @@ fn document(attribute: &str, text: &str, fields: [&str; 2]) -> ApiResult<Value> 
 }
 
 /// The name in the ARN of one of the caller's own queues.
-fn own_queue_name(tenant: AccountId, arn: &str) -> ApiResult<QueueName> {
+pub(super) fn own_queue_name(tenant: AccountId, arn: &str) -> ApiResult<QueueName> {
     let account = tenant.to_string();
     let name = match EventTarget::parse(arn) {
         Some((EventTarget::Queue(name), Some(owner))) if owner == account => {

@@ -12,19 +12,27 @@ use crate::error::{ApiError, ApiResult};
 pub(super) fn entries(input: &Value) -> ApiResult<&[Value]> {
     let entries = input["Entries"].as_array().map_or(&[][..], Vec::as_slice);
     let ids = entries.iter().map(|entry| text(entry, "Id")).collect::<ApiResult<Vec<_>>>()?;
-    let code = match ids.len() {
-        0 => "AWS.SimpleQueueService.EmptyBatchRequest",
-        len if len > BATCH_MAX_MESSAGES => "AWS.SimpleQueueService.TooManyEntriesInBatchRequest",
-        len if BTreeSet::from_iter(&ids).len() < len => {
-            "AWS.SimpleQueueService.BatchEntryIdsNotDistinct"
-        }
-        _ if !ids.iter().all(|id| is_label(id)) => "AWS.SimpleQueueService.InvalidBatchEntryId",
-        _ => return Ok(entries),
-    };
-    let message = format!(
-        "A batch has 1 to {BATCH_MAX_MESSAGES} entries with distinct ids of 1 to 80 letters, digits, - and _."
-    );
-    Err(ApiError::new(code, message))
+    if ids.is_empty() {
+        let message = "There should be at least one entry in the request.";
+        return Err(ApiError::new("AWS.SimpleQueueService.EmptyBatchRequest", message));
+    }
+    if ids.len() > BATCH_MAX_MESSAGES {
+        let message = format!(
+            "Maximum number of entries per request are {BATCH_MAX_MESSAGES}. You have sent {}.",
+            ids.len()
+        );
+        return Err(ApiError::new("AWS.SimpleQueueService.TooManyEntriesInBatchRequest", message));
+    }
+    if BTreeSet::from_iter(&ids).len() < ids.len() {
+        let message = "Two entries of the batch have the same Id.";
+        return Err(ApiError::new("AWS.SimpleQueueService.BatchEntryIdsNotDistinct", message));
+    }
+    if !ids.iter().all(|id| is_label(id)) {
+        let message = "A batch entry id can only contain alphanumeric characters, hyphens and underscores. It can be at \
+                       most 80 letters long.";
+        return Err(ApiError::new("AWS.SimpleQueueService.InvalidBatchEntryId", message));
+    }
+    Ok(entries)
 }
 
 /// The reply for `entries`, each of which has one of the `results`.

@@ -6,11 +6,13 @@ use events::{MessageAttribute, MessageContent};
 use md5_lanes::Md5State;
 use serde_json::{Value, json};
 
-use crate::call::{clip, entries, refuse_unbuilt, text};
-use crate::error::{ApiError, ApiResult};
+use crate::call::{entries, refuse_unbuilt, text};
+use crate::error::{ApiError, ApiResult, clip};
 
 pub(super) const TRACE_HEADER: &str = "AWSTraceHeader";
 const TRACE_HEADER_MAX_BYTES: usize = 1024;
+pub(super) const GROUP_ID: &str = "MessageGroupId";
+const GROUP_ID_MAX_BYTES: usize = 128;
 const ATTRIBUTES_MAX: usize = 10;
 const NAME_MAX_BYTES: usize = 256;
 const NUMBER_MAX_DIGITS: usize = 38;
@@ -19,9 +21,10 @@ const NUMBER_MAX_DIGITS: usize = 38;
 pub(super) fn parse(entry: &Value, sender_id: &str) -> ApiResult<MessageContent> {
     let body = text(entry, "MessageBody")?;
     if body.is_empty() {
-        return Err(ApiError::new("MissingParameter", "A MessageBody has at least one character."));
+        return Err(ApiError::missing("MessageBody"));
     }
-    require_xml_characters(body, "The body")?;
+    require_xml_characters(body, "The body")
+        .map_err(|error| ApiError::new("InvalidMessageContents", error.message))?;
     let mut attributes = Vec::new();
     for (name, value) in entries(&entry["MessageAttributes"], "MessageAttributes")? {
         require_name(name)?;
@@ -35,7 +38,22 @@ pub(super) fn parse(entry: &Value, sender_id: &str) -> ApiResult<MessageContent>
     attributes.sort_by(|one, other| one.name.cmp(&other.name));
     let trace_header = parse_trace_header(&entry["MessageSystemAttributes"])?;
     let sender_id = sender_id.to_owned();
-    Ok(MessageContent { body: body.to_owned(), attributes, trace_header, sender_id })
+    let group_id = parse_group_id(&entry[GROUP_ID])?;
+    Ok(MessageContent { body: body.to_owned(), attributes, trace_header, sender_id, group_id })
+}
+
+fn parse_group_id(value: &Value) -> ApiResult<Option<String>> {
+    if value.is_null() {
+        return Ok(None);
+    }
+    let id = value.as_str().unwrap_or_default();
+    if (1..=GROUP_ID_MAX_BYTES).contains(&id.len()) && id.bytes().all(|it| it.is_ascii_graphic()) {
+        return Ok(Some(id.to_owned()));
+    }
+    let reason = format!(
+        "{GROUP_ID} can only include alphanumeric and punctuation characters. 1 to {GROUP_ID_MAX_BYTES} in length"
+    );
+    Err(ApiError::invalid_member(GROUP_ID, id, &reason))
 }
 
 fn parse_trace_header(system_attributes: &Value) -> ApiResult<Option<String>> {
@@ -59,16 +77,16 @@ fn require_xml_characters(text: &str, subject: &str) -> ApiResult<()> {
     };
     match text.chars().find(|it| is_refused(*it)) {
         None => Ok(()),
-        Some(refused) => Err(ApiError::new(
-            "InvalidMessageContents",
-            format!("{subject} has the character #x{:X}, which XML forbids.", u32::from(refused)),
-        )),
+        Some(refused) => Err(ApiError::invalid(format!(
+            "{subject} has the character #x{:X}, which XML forbids.",
+            u32::from(refused)
+        ))),
     }
 }
 
 fn require_name(name: &str) -> ApiResult<()> {
     let is_word = |word: &str| {
-        !word.is_empty() && word.bytes().all(|it| it.is_ascii_alphanumeric() || b"_-".contains(&it))
+        !word.is_empty() && word.chars().all(|it| it.is_alphanumeric() || "_-".contains(it))
     };
     let is_reserved = name.split_once('.').is_some_and(|(first, _)| {
         first.eq_ignore_ascii_case("aws") || first.eq_ignore_ascii_case("amazon")
@@ -98,6 +116,12 @@ fn parse_attribute(name: &str, attribute: &Value) -> ApiResult<MessageAttribute>
         }
         ("Number", Some(text), None) => is_number(text).then(|| text.as_bytes().to_vec()),
         ("Binary", None, Some(encoded)) => BASE64.decode(encoded).ok(),
+        (base @ ("String" | "Number" | "Binary"), None, None) => {
+            return Err(ApiError::invalid(format!(
+                "Message (user) attribute '{}' must contain a non-empty value of type '{base}'.",
+                clip(name)
+            )));
+        }
         _ => None,
     };
     let value = value.ok_or_else(|| {
@@ -150,10 +174,9 @@ fn attributes_digest<'a>(attributes: impl IntoIterator<Item = &'a MessageAttribu
     digest(&encoded)
 }
 
-/// The reply to the sender of a message.
-pub(super) fn acknowledgement(id: &str, content: &MessageContent) -> Value {
-    let mut output =
-        json!({ "MessageId": id, "MD5OfMessageBody": digest(content.body.as_bytes()) });
+/// The digests in the reply to the sender of a message.
+pub(super) fn digests(content: &MessageContent) -> Value {
+    let mut output = json!({ "MD5OfMessageBody": digest(content.body.as_bytes()) });
     if !content.attributes.is_empty() {
         output["MD5OfMessageAttributes"] = attributes_digest(&content.attributes).into();
     }

@@ -5,7 +5,7 @@ use http::StatusCode;
 use serde_json::Value;
 use types::AccountId;
 
-use super::attributes::AttributeChanges;
+use super::attributes::{AttributeChanges, refuse_fifo};
 use super::tags;
 use crate::error::ApiError;
 
@@ -37,6 +37,7 @@ pub async fn preview_attributes(
     attributes: &Value,
     settings: &mut QueueSettings,
 ) -> Result<(), PreviewError> {
+    refuse_fifo(attributes)?;
     AttributeChanges::of_tenant(events, tenant, attributes).await?.apply(settings);
     Ok(())
 }

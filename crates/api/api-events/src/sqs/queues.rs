@@ -7,10 +7,10 @@ use tenancy::QueueAddress;
 use tenancy::action::events as action;
 use types::QueueName;
 
-use super::attributes::AttributeChanges;
+use super::attributes::{AttributeChanges, fifo_is_unbuilt, refuse_fifo};
 use super::tags;
-use crate::call::{EventCall, clip, is_label, number, text, texts};
-use crate::error::{ApiError, ApiResult};
+use crate::call::{EventCall, is_label, number, text, texts};
+use crate::error::{ApiError, ApiResult, clip};
 
 const PAGE_MAX: u64 = 1000;
 const SHARED_ACTIONS: [&str; 8] = [
@@ -42,8 +42,9 @@ pub(super) async fn create(call: &EventCall<'_>) -> ApiResult<Value> {
         call.may_queue::<action::TagQueue>(&address, &keys).await?;
     }
     if address.name.as_str().ends_with(".fifo") {
-        return Err(ApiError::not_implemented("FIFO queues are not implemented."));
+        return Err(fifo_is_unbuilt());
     }
+    refuse_fifo(&call.input["Attributes"])?;
     let changes = AttributeChanges::parse(call).await?;
     let edit = |settings: &mut QueueSettings| {
         changes.apply(settings);
@@ -52,8 +53,20 @@ pub(super) async fn create(call: &EventCall<'_>) -> ApiResult<Value> {
         }
         Ok(())
     };
-    let queue = call.events.create_queue(&address, &edit).await?;
-    Ok(json!({ "QueueUrl": url(call, &queue) }))
+    match call.events.create_queue(&address, &edit).await {
+        Ok(queue) => Ok(json!({ "QueueUrl": url(call, &queue) })),
+        Err(EventError::Exists(name)) => {
+            let existing = call.events.queue(address.owner, &name).await.ok();
+            let attribute = existing.and_then(|it| changes.first_difference(&it.settings));
+            let difference = match attribute {
+                Some(name) => format!("a different value for attribute {name}"),
+                None => "different tags or settings".to_owned(),
+            };
+            let message = format!("A queue already exists with the same name and {difference}");
+            Err(ApiError::new("QueueAlreadyExists", message))
+        }
+        Err(error) => Err(error.into()),
+    }
 }
 
 pub(super) async fn get_url(call: &EventCall<'_>) -> ApiResult<Value> {
@@ -89,10 +102,7 @@ pub(super) async fn list(call: &EventCall<'_>) -> ApiResult<Value> {
 
 pub(super) async fn list_sources(call: &EventCall<'_>) -> ApiResult<Value> {
     let target = call.own_queue::<action::ListDeadLetterSourceQueues>(&Default::default()).await?;
-    let is_source = |queue: &EventQueue| {
-        queue.settings.redrive.as_ref().is_some_and(|redrive| redrive.target == target.name)
-    };
-    let page = page_of(call, is_source).await?;
+    let page = page_of(call, |queue| queue.sends_dead_letters_to(&target.name)).await?;
     let mut output = page.output;
     output["queueUrls"] = page.urls.into();
     Ok(output)

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use tenancy::action::events as action;
 use tenancy::policy::KeyValues;
 
-use crate::call::{EventCall, clip, entries, texts};
-use crate::error::{ApiError, ApiResult};
+use crate::call::{EventCall, entries, texts};
+use crate::error::{ApiError, ApiResult, clip};
 
 const TAGS_MAX: usize = 50;
 const KEY_MAX_CHARS: usize = 128;

@@ -3,12 +3,13 @@
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use keys::Keyring;
-use kv::control::{self, QUEUE};
+use kv::control::{self, QUEUE, QUEUE_MOVES};
 use kv::{Cursor, Key, KeyRange, KvError, Reader, decode_counter};
 use tenancy::policy::{Policy, PolicyKind};
 use types::hex;
 
 use super::keys::FoundMessage;
+use super::moves::QueueMoves;
 use super::record::EventQueue;
 use super::sealing::QueueKey;
 
@@ -34,8 +35,7 @@ pub async fn check_queues(
     let mut records = Cursor::new(reader, KeyRange::prefix(&QUEUE.prefix(&[])?));
     while let Some(entry) = records.next().await? {
         let Some(queue) = control::parse::<EventQueue>(&entry.value) else {
-            let record = entry.key.as_bytes().escape_ascii();
-            faults.push(QueueFault::Damaged(format!("the record {record} cannot be read")));
+            faults.push(unreadable(&entry.key));
             continue;
         };
         let subject = format!("queue {}/{}", queue.tenant, queue.name);
@@ -50,7 +50,17 @@ pub async fn check_queues(
             faults.push(QueueFault::Damaged(format!("{subject}: {fault}")));
         }
     }
+    let mut records = Cursor::new(reader, KeyRange::prefix(&QUEUE_MOVES.prefix(&[])?));
+    while let Some(entry) = records.next().await? {
+        if control::parse::<QueueMoves>(&entry.value).is_none() {
+            faults.push(unreadable(&entry.key));
+        }
+    }
     Ok(faults)
+}
+
+fn unreadable(record: &Key) -> QueueFault {
+    QueueFault::Damaged(format!("the record {} cannot be read", record.as_bytes().escape_ascii()))
 }
 
 fn open_key(queue: &EventQueue, record_key: &Key, keyrings: &[Keyring]) -> Option<QueueKey> {

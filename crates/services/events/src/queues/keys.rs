@@ -19,6 +19,7 @@ use kv::{
 };
 use object_records::Kind;
 use prost::Message as _;
+use serde::{Deserialize, Serialize};
 use types::{Revision, Token};
 
 use super::record::EventQueue;
@@ -34,7 +35,7 @@ const PARTS: u8 = 4;
 pub(super) const DELAYED: &[u8] = &[1];
 
 /// Identifies a message within its queue, and orders the messages by their arrival.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct MessageNumber {
     pub(super) revision: u64,
     pub(super) index: u8,
@@ -113,6 +114,17 @@ impl MessageNumber {
         Self { revision: u64::from_be_bytes(revision), index }
     }
 
+    /// Its form in the token of a page.
+    pub(super) fn to_token(self) -> String {
+        format!("{:016x}{:02x}", self.revision, self.index)
+    }
+
+    pub(super) fn from_token(token: &str) -> Option<Self> {
+        let revision = u64::from_str_radix(token.get(..16)?, 16).ok()?;
+        let index = u8::from_str_radix(token.get(16..)?, 16).ok()?;
+        Some(Self { revision, index })
+    }
+
     fn to_bytes(self) -> [u8; 9] {
         let mut bytes = [self.index; 9];
         bytes[..8].copy_from_slice(&self.revision.to_be_bytes());
@@ -123,6 +135,11 @@ impl MessageNumber {
 impl StoredMessage {
     pub(super) fn is_sealed(&self) -> bool {
         self.parts > 0 || !self.sealed.is_empty()
+    }
+
+    /// Its share in the limit of a reply or a batch.
+    pub(super) fn size_bytes(&self) -> u64 {
+        u64::from(self.counted_bytes) + self.plain_body.len() as u64
     }
 
     /// The start of its retention in this queue.
@@ -279,6 +296,15 @@ impl<'a> QueueEdit<'a> {
     pub(super) fn finish_for_reader(self) -> Batch {
         let mut batch = self.finish();
         batch.frees_room();
+        batch
+    }
+
+    /// [`Self::finish_for_reader`] for messages that leave this queue and arrive in another of its tenant.
+    pub(super) fn finish_with_arrivals(self, arrivals: QueueEdit<'_>) -> Batch {
+        let mut batch = self.finish_for_reader();
+        let arrivals = arrivals.finish();
+        batch.guards.extend(arrivals.guards);
+        batch.writes.extend(arrivals.writes);
         batch
     }
 }

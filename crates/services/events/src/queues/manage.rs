@@ -153,7 +153,8 @@ impl Events {
             return Ok(());
         }
         if redrive.target == queue.name {
-            return Err(EventError::invalid("a queue cannot be its own dead-letter queue"));
+            // AWS takes this. Release 0.4 would try to move messages within the queue.
+            return self.require_format_5("a queue as its own dead-letter queue").await;
         }
         match self.dead_letter_queue(queue).await? {
             Some(_) => Ok(()),
@@ -169,7 +170,8 @@ impl Events {
         &self,
         source: &EventQueue,
     ) -> Result<Option<EventQueue>, EventError> {
-        let Some(redrive) = &source.settings.redrive else { return Ok(None) };
+        let redrive = source.settings.redrive.as_ref().filter(|it| it.target != source.name);
+        let Some(redrive) = redrive else { return Ok(None) };
         match self.queue(source.tenant, redrive.target.as_str()).await {
             Ok(target) => Ok(target.settings.takes_dead_letters_of(&source.name).then_some(target)),
             Err(EventError::NoQueue(_)) => Ok(None),
@@ -274,5 +276,14 @@ impl Events {
 
     pub(super) async fn require_format_4(&self, feature: &'static str) -> Result<(), EventError> {
         if self.is_format_4().await? { Ok(()) } else { Err(EventError::NeedsFormat4(feature)) }
+    }
+
+    pub(super) async fn require_format_5(&self, feature: &'static str) -> Result<(), EventError> {
+        let known = &self.queue_state.is_format_5;
+        if known.load(Ordering::Relaxed) || tenancy::formats::is_format_5(&*self.feeds.kv).await? {
+            known.store(true, Ordering::Relaxed);
+            return Ok(());
+        }
+        Err(EventError::NeedsFormat5(feature))
     }
 }

@@ -1,13 +1,17 @@
 //! Standard queues, which keep the events of buckets and the messages of clients until a reader deletes them.
 //!
 //! A queue has no owner among the machines: each change guards the records that it read, so any machine serves any queue.
-//! Format 3 has queues of unencrypted events. Everything else here needs format 4.
+//! Format 3 has queues of unencrypted events. Everything else here needs format 4, and what 0.4 would
+//! drop or misread needs format 5.
 
 mod check;
 mod fill;
 mod kept;
 mod keys;
 mod manage;
+mod mover;
+mod moves;
+mod pages;
 mod policy;
 mod receipts;
 mod receive;
@@ -32,6 +36,9 @@ use types::units::ByteSize;
 pub use self::check::{QueueFault, check_queues};
 pub use self::fill::{QueueFill, QueueLimit};
 pub use self::kept::KeptQueue;
+pub use self::mover::QueueMover;
+pub use self::moves::{MOVES_KEPT, MoveFailure, MoveState, MoveTask, NewMove};
+pub use self::pages::{MessageState, PeekedMessage, PeekedPage};
 pub use self::policy::QueuePermission;
 pub use self::receipts::MessageReceipt;
 pub use self::receive::{QueueLength, QueuedMessage, ReceiveOptions};
@@ -61,4 +68,6 @@ pub(crate) struct QueueState {
     quota: OnceLock<Arc<dyn GrowthLimit>>,
     /// Set once the cluster was seen to use format 4, which it never leaves.
     is_format_4: AtomicBool,
+    /// The same for format 5.
+    is_format_5: AtomicBool,
 }

@@ -2,7 +2,7 @@
 
 use bucket_rules::{EventTarget, NotificationRules};
 use kv::KvError;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use tenancy::identity::{StorePolicyError, StoredPolicy};
 use tenancy::policy::{Policy, PolicyKind};
 use tenancy::{BucketRef, QueueAddress, RequestContext};
@@ -27,11 +27,17 @@ impl Events {
     /// Parses the policy of a queue, and looks its principals up.
     ///
     /// # Errors
-    /// [`EventError::Policy`], and those of the store.
+    /// [`EventError::Policy`], [`EventError::NeedsFormat5`], and those of the store.
     #[runtime::boxed]
     pub async fn validate_queue_policy(&self, text: &str) -> Result<StoredPolicy, EventError> {
         match StoredPolicy::validate(&*self.feeds.kv, text, PolicyKind::Queue).await {
-            Ok((stored, _)) => Ok(stored),
+            Ok((stored, policy)) => {
+                if policy.needs_format_5() {
+                    let feature = "a statement without the ARN of a queue as its Resource";
+                    self.require_format_5(feature).await?;
+                }
+                Ok(stored)
+            }
             Err(StorePolicyError::Invalid(error)) => Err(error.into()),
             Err(StorePolicyError::Kv(error)) => Err(error.into()),
         }
@@ -63,17 +69,18 @@ impl Events {
             "Effect": "Allow",
             "Principal": { "AWS": one_or_list(roots.collect()) },
             "Action": one_or_list(actions.iter().map(|action| format!("SQS:{action}")).collect()),
-            "Resource": EventTarget::Queue(queue.name.to_string()).arn(&self.region, queue.tenant),
+            "Resource": self.arn_of(queue),
         });
         self.validate_queue_policy(&json!({ "Statement": statement }).to_string()).await?;
         let add = |statements: &mut Vec<Value>| {
             if statements.iter().any(|it| it["Sid"] == label.as_str()) {
-                return Err(EventError::invalid(format!("the policy has a statement {label}")));
+                return Err(invalid_label(label, "Already exists"));
             }
             statements.push(statement.clone());
             Ok(())
         };
-        self.change_queue(queue, &|settings| edit_statements(settings, add)).await
+        let arn = self.arn_of(queue);
+        self.change_queue(queue, &|settings| edit_statements(settings, &arn, add)).await
     }
 
     /// Removes the statements with this `Sid` from a queue's policy, and the policy with its last statement.
@@ -88,12 +95,17 @@ impl Events {
     ) -> Result<(), EventError> {
         let remove = |statements: &mut Vec<Value>| {
             if statements.iter().all(|it| it["Sid"] != label) {
-                return Err(EventError::invalid(format!("the policy has no statement {label}")));
+                return Err(invalid_label(label, "can't find label"));
             }
             statements.retain(|it| it["Sid"] != label);
             Ok(())
         };
-        self.change_queue(queue, &|settings| edit_statements(settings, remove)).await
+        let arn = self.arn_of(queue);
+        self.change_queue(queue, &|settings| edit_statements(settings, &arn, remove)).await
+    }
+
+    fn arn_of(&self, queue: &EventQueue) -> String {
+        EventTarget::Queue(queue.name.to_string()).arn(&self.region, queue.tenant)
     }
 
     /// Refuses rules that name a queue whose policy does not admit the events of `bucket`.
@@ -137,6 +149,12 @@ impl Events {
     }
 }
 
+fn invalid_label(label: &str, reason: &str) -> EventError {
+    EventError::invalid(format!(
+        "Value {label:.80} for parameter Label is invalid. Reason: {reason}."
+    ))
+}
+
 fn one_or_list(mut items: Vec<String>) -> Value {
     if items.len() == 1 { items.remove(0).into() } else { items.into() }
 }
@@ -144,13 +162,17 @@ fn one_or_list(mut items: Vec<String>) -> Value {
 /// The other statements stay bound to their principals, so a user that was deleted and created again gains nothing.
 fn edit_statements(
     settings: &mut QueueSettings,
+    queue_arn: &str,
     edit: impl Fn(&mut Vec<Value>) -> Result<(), EventError>,
 ) -> Result<(), EventError> {
     let former = settings.policy.take();
     let mut document = match &former {
         Some(policy) => serde_json::from_str(&policy.text)
             .map_err(|_| KvError::Corrupt("the policy of a queue cannot be read".to_owned()))?,
-        None => json!({ "Version": "2012-10-17" }).as_object().cloned().unwrap_or_default(),
+        None => Map::from_iter([
+            ("Version".to_owned(), "2008-10-17".into()),
+            ("Id".to_owned(), format!("{queue_arn}/SQSDefaultPolicy").into()),
+        ]),
     };
     let mut statements = match document.remove("Statement") {
         Some(Value::Array(statements)) => statements,

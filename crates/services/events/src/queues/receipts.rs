@@ -63,7 +63,8 @@ impl Events {
         .await
     }
 
-    /// Lets a hidden message return in `visibility_s` from now.
+    /// Hides a received message until `visibility_s` from now. As on AWS, any of its receipts serves, also after its
+    /// visibility timeout has ended.
     ///
     /// # Errors
     /// [`EventError::StaleReceipt`], or another [`EventError`].
@@ -76,14 +77,9 @@ impl Events {
     ) -> Result<(), EventError> {
         let due_ms = transact(&self.feeds.runtime, || async {
             let now = self.feeds.runtime.clock.now().0;
-            let is_in_flight = |found: &FoundMessage| {
-                let message = &found.message;
-                message.receipts_here() > 0
-                    && message.receipts == receipt.count
-                    && message.due_ms > now
-            };
             let found = self.find_message(queue, receipt.number).await?;
-            let mut found = found.filter(is_in_flight).ok_or(EventError::StaleReceipt)?;
+            let found = found.filter(|it| it.message.receipts_here() > 0);
+            let mut found = found.ok_or(EventError::StaleReceipt)?;
             let due_ms = now + visibility_s * 1000;
             let mut edit = QueueEdit::new(queue);
             edit.hide(&mut found, due_ms);

@@ -9,7 +9,7 @@ use super::keys::{
 };
 use super::receipts::MessageReceipt;
 use super::record::EventQueue;
-use super::sealing::MessageContent;
+use super::sealing::{MessageContent, OpenedMessage};
 use super::search::{MessageClaim, SearchOrder};
 use super::{BATCH_MAX_BYTES, BATCH_MAX_MESSAGES};
 use crate::error::EventError;
@@ -62,12 +62,6 @@ pub struct QueueLength {
 enum MessageSource {
     Claimed(MessageClaim),
     Search(SearchOrder),
-}
-
-struct OpenedMessage {
-    found: FoundMessage,
-    /// `None` if it is damaged.
-    content: Option<MessageContent>,
 }
 
 impl Events {
@@ -152,28 +146,15 @@ impl Events {
             if found.message.due_ms > now {
                 continue;
             }
-            total_bytes += u64::from(found.message.counted_bytes);
-            total_bytes += found.message.plain_body.len() as u64;
+            total_bytes += found.message.size_bytes();
             if total_bytes > BATCH_MAX_BYTES && !due.is_empty() {
                 break;
             }
             due.push(found);
         }
-        let key = match due.iter().any(|found| found.message.is_sealed()) {
-            true => Some(self.key_of(queue, queue.senders).await?),
-            false => None,
-        };
         let part_keys = Vec::from_iter(due.iter().flat_map(|found| queue.part_keys(found)));
-        let mut parts = reads.get(&part_keys).await?.into_iter();
-        let open = |found: FoundMessage| {
-            let own = Vec::from_iter(parts.by_ref().take(found.message.parts as usize));
-            let content = match &key {
-                Some(key) if found.message.is_sealed() => key.open(&found.message, &own),
-                _ => Some(MessageContent::of_event(found.message.plain_body.clone())),
-            };
-            OpenedMessage { found, content }
-        };
-        Ok(due.into_iter().map(open).collect())
+        let parts = reads.get(&part_keys).await?;
+        self.open_messages(queue, due, parts).await
     }
 
     /// Takes the entries whose messages are missing or cannot be decoded out of the order of receipt, where they would
@@ -251,13 +232,11 @@ impl Events {
                 }
             }
         }
-        let mut batch = edit.finish_for_reader();
         // A move ignores the target's limits: it adds nothing to the tenant's queues together.
-        if let Some((arrivals, _)) = arrivals {
-            let arrivals = arrivals.finish();
-            batch.guards.extend(arrivals.guards);
-            batch.writes.extend(arrivals.writes);
-        }
+        let batch = match arrivals {
+            Some((arrivals, _)) => edit.finish_with_arrivals(arrivals),
+            None => edit.finish_for_reader(),
+        };
         if !self.feeds.commit(batch).await? {
             return Ok(None);
         }

@@ -217,6 +217,11 @@ impl EventQueue {
         self.senders == MessageSenders::Clients
     }
 
+    /// Whether its redrive policy names `target`.
+    pub fn sends_dead_letters_to(&self, target: &QueueName) -> bool {
+        self.settings.redrive.as_ref().is_some_and(|redrive| redrive.target == *target)
+    }
+
     pub(super) fn record_key(&self) -> Result<Key, KvError> {
         Ok(QUEUE.key(&[&self.tenant, &self.name])?)
     }

@@ -10,7 +10,7 @@ use runtime::Entropy;
 use types::limits;
 use zeroize::Zeroizing;
 
-use super::keys::{PreparedMessage, StoredMessage};
+use super::keys::{FoundMessage, PreparedMessage, StoredMessage};
 use super::record::{EventQueue, MessageSenders};
 use crate::error::EventError;
 use crate::handle::Events;
@@ -37,6 +37,16 @@ pub struct MessageContent {
     /// The system attribute `SenderId`.
     #[prost(string, tag = "4")]
     pub sender_id: String,
+    /// The system attribute `MessageGroupId`. It needs format 5, because release 0.4 would deliver the message without it.
+    #[prost(string, optional, tag = "5")]
+    pub group_id: Option<String>,
+}
+
+/// A message as it was read, and its content.
+pub(super) struct OpenedMessage {
+    pub(super) found: FoundMessage,
+    /// `None` if it is damaged.
+    pub(super) content: Option<MessageContent>,
 }
 
 /// An attribute that the sender has given to a message.
@@ -54,7 +64,7 @@ pub struct MessageAttribute {
 }
 
 impl MessageContent {
-    pub(super) fn of_event(body: String) -> Self {
+    pub(crate) fn of_event(body: String) -> Self {
         Self { body, sender_id: EVENT_SENDER.to_owned(), ..Self::default() }
     }
 
@@ -82,8 +92,10 @@ impl QueueKey {
         content: &MessageContent,
         entropy: &dyn Entropy,
     ) -> PreparedMessage {
-        let trace_bytes = content.trace_header.as_ref().map_or(0, String::len) as u64;
-        message.counted_bytes = (content.size_bytes() + trace_bytes).try_into().unwrap_or(u32::MAX);
+        let system = [&content.trace_header, &content.group_id];
+        let system_bytes = system.into_iter().flatten().map(String::len).sum::<usize>() as u64;
+        message.counted_bytes =
+            (content.size_bytes() + system_bytes).try_into().unwrap_or(u32::MAX);
         let sealed = self.0.seal(entropy, message.id.as_bytes(), &content.encode_to_vec());
         let sealed = Bytes::from(sealed);
         if sealed.len() <= INLINE_MAX_BYTES {
@@ -111,6 +123,29 @@ impl QueueKey {
 }
 
 impl Events {
+    /// Decrypts `messages`. `parts` has the records of all their parts, in the same order.
+    pub(super) async fn open_messages(
+        &self,
+        queue: &EventQueue,
+        messages: Vec<FoundMessage>,
+        parts: Vec<Option<Versioned>>,
+    ) -> Result<Vec<OpenedMessage>, EventError> {
+        let key = match messages.iter().any(|found| found.message.is_sealed()) {
+            true => Some(self.key_of(queue, queue.senders).await?),
+            false => None,
+        };
+        let mut parts = parts.into_iter();
+        let open = |found: FoundMessage| {
+            let own = Vec::from_iter(parts.by_ref().take(found.message.parts as usize));
+            let content = match &key {
+                Some(key) if found.message.is_sealed() => key.open(&found.message, &own),
+                _ => Some(MessageContent::of_event(found.message.plain_body.clone())),
+            };
+            OpenedMessage { found, content }
+        };
+        Ok(messages.into_iter().map(open).collect())
+    }
+
     /// The key of a queue that is to hold the messages of `senders`. The first call for them records that, and makes the
     /// key if there is none. The cluster must use format 4.
     pub(super) async fn key_of(

@@ -43,6 +43,9 @@ impl Events {
             return Err(EventError::invalid("one call sends at most 10 messages and 1 MiB"));
         }
         self.require_format_4("SendMessage").await?;
+        if messages.iter().any(|it| it.content.group_id.is_some()) {
+            self.require_format_5("MessageGroupId").await?;
+        }
         let key = self.key_of(queue, MessageSenders::Clients).await?;
         let entropy = &*self.feeds.runtime.entropy;
         let mut prepared = Vec::new();
@@ -76,7 +79,7 @@ impl Events {
         queue: &EventQueue,
         bucket: &str,
         id: String,
-        body: String,
+        content: MessageContent,
     ) -> Result<(), EventError> {
         // The caller keeps `queue` for many events, but a new policy holds at once.
         let (queue, _) = self.reread(queue).await?;
@@ -84,9 +87,9 @@ impl Events {
         let message = self.new_record(id, queue.settings.delay_s);
         let prepared = if self.is_format_4().await? {
             let key = self.key_of(&queue, MessageSenders::Buckets).await?;
-            key.seal(message, &MessageContent::of_event(body), &*self.feeds.runtime.entropy)
+            key.seal(message, &content, &*self.feeds.runtime.entropy)
         } else {
-            let message = StoredMessage { plain_body: body, ..message };
+            let message = StoredMessage { plain_body: content.body, ..message };
             PreparedMessage { message, parts: Vec::new() }
         };
         self.append(&queue, &[prepared], EVENTS_MAX).await
@@ -105,10 +108,11 @@ impl Events {
     ) -> Result<(), EventError> {
         let runtime = &self.feeds.runtime;
         let body = message::test_event(bucket, runtime.clock.now(), request);
-        self.enqueue_event(queue, bucket, message::uuid(runtime.entropy.u128()), body).await
+        let id = message::uuid(runtime.entropy.u128());
+        self.enqueue_event(queue, bucket, id, MessageContent::of_event(body)).await
     }
 
-    fn new_record(&self, id: String, delay_s: u64) -> StoredMessage {
+    pub(super) fn new_record(&self, id: String, delay_s: u64) -> StoredMessage {
         let sent_at_ms = self.feeds.runtime.clock.now().0;
         let due_ms = if delay_s > 0 { sent_at_ms + delay_s * 1000 } else { 0 };
         StoredMessage { id, sent_at_ms, due_ms, ..StoredMessage::default() }

@@ -1,4 +1,4 @@
-//! The worker `queues`: deletes expired messages, and those of purged and deleted queues.
+//! The worker `queues`: deletes expired messages, and what purged and deleted queues have left.
 //!
 //! [`Sightings`] decides which messages are old enough. After a restore none expires until the operator has reconciled:
 //! their readers had no chance to take them, and their retention may have been raised since the backup.
@@ -52,7 +52,7 @@ impl QueueSweeper {
 
     /// One queue that fails keeps no other from being swept.
     async fn sweep(&mut self) -> Result<(), EventError> {
-        let mut outcome = Ok(());
+        let mut outcome = self.events.forget_moves().await;
         for queue in self.events.read_all::<EventQueue>(DROPPED_QUEUE, None).await? {
             outcome = outcome.and(self.purge(&queue).await.map_err(EventError::from));
         }

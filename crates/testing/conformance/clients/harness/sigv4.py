@@ -128,7 +128,8 @@ class Request:
             ("X-Amz-Expires", str(expires_s)),
             ("X-Amz-SignedHeaders", ";".join(signed)),
         ]
-        signature = identity.signature(self.now, self._string_to_sign(identity, signed, UNSIGNED))
+        payload = sha256(self.body) if identity.service == "sqs" else UNSIGNED
+        signature = identity.signature(self.now, self._string_to_sign(identity, signed, payload))
         self.query.append(("X-Amz-Signature", signature))
         return self
 

@@ -3,7 +3,7 @@
 use control::buckets::event_targets::EventCheck;
 use control::buckets::links::LinkCheck;
 use control::health::QueueCheck;
-use events::QueueSweeper;
+use events::{QueueMover, QueueSweeper};
 use feed::{FeedKeeper, FeedWorker};
 use replication::{RecoveryWorker, RefusalRecorder, TargetSweeper};
 
@@ -22,6 +22,7 @@ pub(super) fn register(services: &mut Services<'_>) {
     services.add_worker(FeedKeeper::new(feeds.clone(), control.engine.clone(), limit));
     services.add_primary_worker(FeedWorker::new(feeds.clone(), events.clone()));
     services.add_worker(QueueSweeper::new(events.clone()));
+    services.add_primary_worker(QueueMover::new(events.clone(), control.gate.clone()));
     services.add_primary_worker(FeedWorker::new(feeds.clone(), replication.clone()));
     services.add_worker(RefusalRecorder(replication.clone()));
     services.add_primary_worker(RecoveryWorker::new(replication.clone()));

@@ -10,6 +10,9 @@ from collections.abc import Iterator
 from typing import Any
 from xml.etree import ElementTree
 
+from botocore.auth import SigV4QueryAuth
+from botocore.awsrequest import AWSRequest
+from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
 from harness.cases import Case, main
 from harness.common import ENDPOINT, HOST, KIB, OTHER, OTHER_ACCOUNT, REGION, ROOT, unique
@@ -71,6 +74,11 @@ class QueueCase(Case):
     def receive(self, **more: Any) -> list[Any]:
         return SQS.receive_message(**{"QueueUrl": self.url, "MaxNumberOfMessages": 10} | more).get("Messages", [])
 
+    def call(self, operation: str, headers: dict[str, str] | None = None, **members: Any) -> Any:
+        """A request that boto3 cannot make."""
+        body = json.dumps({"QueueUrl": self.url} | members).encode()
+        return json.loads(post("/", {"x-amz-target": f"AmazonSQS.{operation}"} | (headers or {}), body).body)
+
     def lengths(self) -> list[int]:
         attributes = self.attributes()
         return [int(attributes[f"ApproximateNumberOfMessages{state}"]) for state in ("", "NotVisible", "Delayed")]
@@ -116,9 +124,11 @@ class Messages(QueueCase):
             {"MessageBody": "é" * 513},
             {"MessageBody": "x" * 1017, "MessageAttributes": {"a": text}},
             {"DelaySeconds": 901},
+            *({"MessageGroupId": group} for group in ("", "a b", "a" * 129)),
+            {"MessageAttributes": {"a": text | {"StringValue": "\b"}}},
             {"MessageAttributes": {f"a{number}": text for number in range(11)}},
             {"MessageSystemAttributes": {"SenderId": text}},
-            *({"MessageAttributes": {name: text}} for name in ("AWS.x", "a..b", ".a", "a b")),
+            *({"MessageAttributes": {name: text}} for name in ("AWS.x", "a..b", ".a", "a b", "a§")),
             *({"MessageAttributes": {"a": text | other}} for other in ({"DataType": "Number"}, {"DataType": "Text"}, {"StringValue": ""})),
             *({"MessageAttributes": {"a": {"DataType": "Number", "StringValue": number}}} for number in ("NaN", "1e127", "1" * 39)),
         ]
@@ -132,6 +142,77 @@ class Messages(QueueCase):
         self.assertEqual([(it["Id"], it["SenderFault"]) for it in sent["Failed"]], [("long", True)])
         stored = [(it["MessageId"], md5(it["Body"])) for it in self.receive()]
         self.assertEqual(stored, [(it["MessageId"], md5(bodies[it["Id"]])) for it in sent["Successful"]])
+
+    def test_a_message_keeps_its_group_and_the_letters_of_its_attribute_names(self) -> None:
+        attributes = {"größe": ATTRIBUTES["Zeroes"], "gz": ATTRIBUTES["raw"]}
+        entry = {"Id": "a", "MessageBody": "job", "MessageGroupId": "tenant-1", "MessageAttributes": attributes}
+        self.assertNotIn("Failed", SQS.send_message_batch(QueueUrl=self.url, Entries=[entry]))
+        [message] = self.receive(MessageSystemAttributeNames=["MessageGroupId"], MessageAttributeNames=["All"])
+        self.assertEqual(message["Attributes"], {"MessageGroupId": "tenant-1"})
+        self.assertEqual((message["MessageAttributes"], message["MD5OfMessageAttributes"]), (attributes, attributes_md5(attributes)))
+
+    def test_the_trace_header_of_a_request_reaches_its_messages_and_events(self) -> None:
+        header = {"x-amzn-trace-id": "Root=1-5f000000-000000000000000000000001;Sampled=1"}
+        self.assertNotIn("MD5OfMessageSystemAttributes", self.call("SendMessage", header, MessageBody="plain"))
+        entries = [{"Id": "a", "MessageBody": "a"}, {"Id": "b", "MessageBody": "b", "MessageSystemAttributes": TRACE}]
+        self.call("SendMessageBatch", header, Entries=entries)
+        self.call("SendMessage", {"x-amzn-trace-id": "x" * 257}, MessageBody="too long")
+        traces = [it.get("Attributes", {}).get("AWSTraceHeader") for it in self.receive(AttributeNames=["AWSTraceHeader"])]
+        self.assertEqual(traces, [*header.values(), *header.values(), TRACE["AWSTraceHeader"]["StringValue"], None])
+
+        rules = {"QueueConfigurations": [{"QueueArn": self.arn, "Events": ["s3:ObjectCreated:*"]}]}
+        self.s3.put_bucket_notification_configuration(Bucket=self.bucket, NotificationConfiguration=rules, SkipDestinationValidation=True)
+        ask(HOST, Request("PUT", f"/{self.bucket}/traced", (), header, host=HOST).sign(ROOT))
+        [event] = wait_for(lambda: self.receive(WaitTimeSeconds=20, AttributeNames=["AWSTraceHeader"]), "the event")
+        self.assertEqual(event["Attributes"], {"AWSTraceHeader": header["x-amzn-trace-id"]})
+
+    def test_a_late_change_of_visibility_succeeds_until_the_message_is_deleted(self) -> None:
+        self.send()
+        receipt = {"QueueUrl": self.url, "ReceiptHandle": self.receive(VisibilityTimeout=0)[0]["ReceiptHandle"]}
+        SQS.change_message_visibility(**receipt, VisibilityTimeout=600)
+        self.assertEqual(self.lengths(), [0, 1, 0])
+        SQS.delete_message(**receipt)
+        with self.refused(400, "InvalidParameterValue"):
+            SQS.change_message_visibility(**receipt, VisibilityTimeout=0)
+
+    def test_a_look_hands_out_no_receipt_and_counts_none(self) -> None:
+        sent = self.send(BODY, MessageAttributes={"trace.id": ATTRIBUTES["trace.id"]})
+        self.send("late", DelaySeconds=900)
+        first = self.call("PeekMessages", MaxNumberOfMessages=1, MessageSystemAttributeNames=["ApproximateReceiveCount"])
+        shown = {"MessageId": sent["MessageId"], "Body": BODY, "MD5OfBody": md5(BODY), "State": "AVAILABLE"}
+        self.assertEqual(first["Messages"], [shown | {"Attributes": {"ApproximateReceiveCount": "0"}}])
+        rest = self.call("PeekMessages", NextToken=first["NextToken"], MessageSystemAttributeNames=["SentTimestamp"])
+        [late] = rest["Messages"]
+        delay_ms = late["AvailableTimestamp"] - int(late["Attributes"]["SentTimestamp"])
+        self.assertEqual((late["State"], delay_ms, rest.get("NextToken")), ("DELAYED", 900_000, None))
+        self.assertEqual(self.receive(AttributeNames=["All"])[0]["Attributes"]["ApproximateReceiveCount"], "1")
+
+    def test_refusals_have_the_codes_of_aws(self) -> None:
+        for url in (f"{ENDPOINT}/{self.name}", f"{ENDPOINT}/queue/{self.name}"):
+            with self.refused(404, "InvalidAddress"):
+                SQS.send_message(QueueUrl=url, MessageBody="job")
+            self.assertIn(self.url, self.call("SendMessage", QueueUrl=url, MessageBody="job")["message"])
+        self.assertIn("names the account 000000000000", self.call("PurgeQueue", QueueUrl=f"/000000000000/{self.name}")["message"])
+        for name, value in {"FifoQueue": "true", "ContentBasedDeduplication": "false", "QueueArn": self.arn}.items():
+            with self.refused(400, "InvalidAttributeName"):
+                self.set(**{name: value})
+        for operation, members, shape in [
+            ("ReceiveMessage", {"WaitTimeSeconds": 21}, "InvalidParameterValueException"),
+            ("SendMessage", {"MessageBody": ""}, "MissingRequiredParameterException"),
+            ("SendMesage", {}, "InvalidAction"),
+        ]:
+            self.assertEqual(self.call(operation, **members)["__type"], f"com.amazonaws.sqs#{shape}")
+        with self.assertRaisesRegex(ClientError, "different value for attribute DelaySeconds"):
+            SQS.create_queue(QueueName=self.name, Attributes={"VisibilityTimeout": "30", "DelaySeconds": "1"})
+        with self.refused(501, "NotImplemented"):
+            SQS.create_queue(QueueName=unique("fifo"), Attributes={"FifoQueue": "true"})
+        with self.refused(501, "NotImplemented"):
+            client("sns", ENDPOINT).create_topic(Name="news")
+
+    def test_the_longest_message_may_have_the_longest_escapes(self) -> None:
+        body = json.dumps({"QueueUrl": self.url, "MessageBody": "<" * KIB * KIB}).replace("<", "\\u003c")
+        answer = post("/", {"x-amz-target": "AmazonSQS.SendMessage"}, body.encode())
+        self.assertEqual(json.loads(answer.body).get("MD5OfMessageBody"), md5("<" * KIB * KIB), answer)
 
     def test_a_request_is_bounded_before_it_is_parsed(self) -> None:
         entries = [{"Id": str(number), "MessageBody": "x" * 256 * KIB} for number in range(5)]
@@ -160,6 +241,8 @@ class Messages(QueueCase):
         redrive = {"deadLetterTargetArn": f"{self.arn}-dead", "maxReceiveCount": 2}
         with self.refused(400, "InvalidParameterValue"):
             self.set(RedrivePolicy=json.dumps(redrive))
+        with self.refused(400, "InvalidParameterValue"):
+            self.set(RedrivePolicy=json.dumps({"maxReceiveCount": 2}))
         closed = {"RedriveAllowPolicy": json.dumps({"redrivePermission": "denyAll"})}
         dead = SQS.create_queue(QueueName=f"{self.name}-dead", Attributes=closed)["QueueUrl"]
         with self.refused(400, "InvalidParameterValue"):
@@ -209,7 +292,123 @@ class Messages(QueueCase):
         self.assertEqual(json.loads(answer.body)["QueueUrl"], self.url.replace("http:", "https:"))
 
 
+class MoveTasks(QueueCase):
+    """The case's queue is the dead-letter queue of `source`, and refuses the messages of clients."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.set(Policy=policy({"Effect": "Deny", "Principal": "*", "Action": "sqs:SendMessage", "Resource": self.arn}))
+        redrive = json.dumps({"deadLetterTargetArn": self.arn, "maxReceiveCount": 1})
+        self.source = SQS.create_queue(QueueName=f"{self.name}-source", Attributes={"RedrivePolicy": redrive})["QueueUrl"]
+
+    def add_dead_letters(self, batches: int) -> None:
+        entries = [{"Id": str(it), "MessageBody": "job", "MessageAttributes": ATTRIBUTES, "MessageGroupId": "a"} for it in range(10)]
+        for _ in range(batches):
+            SQS.send_message_batch(QueueUrl=self.source, Entries=entries)
+            self.assertEqual([len(self.receive(QueueUrl=self.source, VisibilityTimeout=0)) for _ in range(2)], [10, 0])
+
+    def tasks(self, **more: Any) -> list[Any]:
+        return SQS.list_message_move_tasks(SourceArn=self.arn, **more)["Results"]
+
+    def ended(self) -> Any:
+        return wait_for(lambda: [task for task in self.tasks() if task["Status"] != "RUNNING"], self.tasks)[0]
+
+    def test_dead_letters_return_whole(self) -> None:
+        self.add_dead_letters(1)
+        SQS.start_message_move_task(SourceArn=self.arn)
+        task = self.ended()
+        counts = [task[f"ApproximateNumberOfMessages{it}"] for it in ("Moved", "ToMove")]
+        self.assertEqual((task["Status"], counts, self.lengths()), ("COMPLETED", [10, 10], [0, 0, 0]))
+        returned = self.receive(QueueUrl=self.source, MessageAttributeNames=["All"], AttributeNames=["MessageGroupId"])
+        self.assertEqual([(it["MessageAttributes"], it["Attributes"]) for it in returned], [(ATTRIBUTES, {"MessageGroupId": "a"})] * 10)
+
+    def test_a_task_ends_by_its_cancellation_or_with_the_rights_of_its_author(self) -> None:
+        self.add_dead_letters(10)
+        user = self.user({"Effect": "Allow", "Action": "sqs:*", "Resource": "*"})
+        slowly = {"SourceArn": self.arn, "DestinationArn": f"{self.arn}-source", "MaxNumberOfMessagesPerSecond": 1}
+        handle = user.start_message_move_task(**slowly)["TaskHandle"]
+        self.assertLessEqual((slowly | {"TaskHandle": handle, "Status": "RUNNING"}).items(), self.tasks()[0].items())
+        with self.refused(404, "ResourceNotFoundException"):
+            STRANGER.cancel_message_move_task(TaskHandle=handle)
+        moved = SQS.cancel_message_move_task(TaskHandle=handle)["ApproximateNumberOfMessagesMoved"]
+        self.assertEqual(self.lengths(), [100 - moved, 0, 0])
+
+        user.start_message_move_task(**slowly)
+        IAM.delete_user_policy(UserName=self.name, PolicyName="own")
+        self.assertEqual(self.ended()["FailureReason"], "AccessDenied")
+        self.assertEqual([task["Status"] for task in self.tasks(MaxResults=10)], ["FAILED", "CANCELLED"])
+
+    def test_a_task_needs_a_dead_letter_queue_and_a_destination_that_exists(self) -> None:
+        with self.refused(400, "InvalidParameterValue"):
+            SQS.start_message_move_task(SourceArn=f"{self.arn}-source")
+        with self.refused(404, "ResourceNotFoundException"):
+            SQS.start_message_move_task(SourceArn=self.arn, DestinationArn=f"{self.arn}-missing")
+        with self.refused(400, "InvalidParameterValue"):
+            SQS.cancel_message_move_task(TaskHandle="garbage")
+        self.assertEqual(self.tasks(), [])
+
+
+class PresignedUrls(QueueCase):
+    def link(self, query: str, credentials: Credentials | None = None, method: str = "GET", expires_s: int = 300) -> str:
+        request = AWSRequest(method, f"{self.url}?{query}")
+        SigV4QueryAuth(credentials or Credentials(ROOT.key_id, ROOT.secret), "sqs", REGION, expires_s).add_auth(request)
+        return request.url.removeprefix(ENDPOINT)
+
+    def follow(self, link: str, method: str = "GET", headers: dict[str, str] | None = None, body: bytes = b"") -> Response:
+        return ask(HOST, Request(method, "", (), {"host": HOST} | (headers or {}), body, raw_path=link, host=HOST))
+
+    def test_a_link_sends_and_receives_also_with_a_temporary_key(self) -> None:
+        key = client("sts", ENDPOINT).get_session_token()["Credentials"]
+        temporary = Credentials(key["AccessKeyId"], key["SecretAccessKey"], key["SessionToken"])
+        for credentials in (None, temporary):
+            self.assertEqual(self.follow(self.link("Action=SendMessage&MessageBody=a%20%2B%C3%A9", credentials)).status, 200)
+            answer = self.follow(self.link("Action=ReceiveMessage", credentials))
+            self.assertIn("<Body>a +é</Body>", answer.body.decode())
+            self.assertEqual(answer.headers["cache-control"], "no-store")
+        self.assertIn(b"<ReceiveMessageResult/>", self.follow(self.link("Action=ReceiveMessage")).body)
+
+    def test_the_holder_of_a_link_can_change_nothing_in_it(self) -> None:
+        self.send()
+        link = self.link("Action=SendMessage&MessageBody=job", method="POST")
+        for answer in [
+            self.follow(link.replace("=job", "=other"), "POST"),
+            self.follow(f"{link}&DelaySeconds=1", "POST"),
+            self.follow(link, "POST", {"content-type": "application/x-www-form-urlencoded"}, b"Action=PurgeQueue"),
+            self.follow(link, "POST", {"x-amz-target": "AmazonSQS.PurgeQueue"}),
+            self.follow(self.link("Action=PurgeQueue", expires_s=0)),
+        ]:
+            self.assertEqual(answer.status, 403, answer)
+        self.assertEqual(self.lengths(), [1, 0, 0])
+        self.assertEqual(self.follow(link, "POST").status, 200)
+
+    def test_the_url_of_a_queue_takes_only_operations_on_queues(self) -> None:
+        for query, status, text in [("Version=2012-11-05", 404, b"<UnknownOperationException/>"), ("Action=ListQueues", 400, b"InvalidAction")]:
+            answer = self.follow(self.link(query))
+            self.assertEqual(answer.status, status, answer)
+            self.assertIn(text, answer.body)
+
+
 class Permissions(QueueCase):
+    def test_a_statement_without_the_arn_of_a_queue_grants_nothing_but_denies(self) -> None:
+        statement = {"Effect": "Allow", "Principal": {"AWS": OTHER_ACCOUNT}, "Action": "sqs:SendMessage"}
+        for resource in ({}, {"Resource": self.name}):
+            self.set(Policy=policy(statement | resource))
+            with self.denied():
+                self.send(sender=STRANGER)
+            self.send()
+        self.set(Policy=policy(statement | {"Resource": [self.name, self.arn]}))
+        self.send(sender=STRANGER)
+        self.set(Policy=policy(statement | {"Effect": "Deny", "Principal": "*"}))
+        with self.denied():
+            self.send()
+
+    def test_a_public_policy_admits_only_the_users_of_its_own_tenant(self) -> None:
+        self.set(Policy=policy({"Effect": "Allow", "Principal": "*", "Action": "sqs:SendMessage", "Resource": self.arn}))
+        self.send(sender=self.user())
+        SQS.add_permission(QueueUrl=self.url, Label="partner", AWSAccountIds=[OTHER_ACCOUNT], Actions=["SendMessage"])
+        with self.denied():
+            self.send(sender=STRANGER)
+
     def test_a_permission_admits_another_tenant_to_its_actions_alone(self) -> None:
         with self.denied():
             self.send(sender=STRANGER)
@@ -312,7 +511,7 @@ class Forms(QueueCase):
     def form(self, action: str, fields: dict[str, str], status: int = 200) -> ElementTree.Element:
         body = urllib.parse.urlencode({"Action": action, "Version": "2012-11-05"} | fields, errors="surrogateescape")
         headers = {"content-type": "application/x-www-form-urlencoded"}
-        answer = post(urllib.parse.urlsplit(self.url).path, headers, body.encode())
+        answer = post("/" if action == "CreateQueue" else urllib.parse.urlsplit(self.url).path, headers, body.encode())
         self.assertEqual(answer.status, status, answer)
         root = ElementTree.fromstring(answer.body)
         for element in root.iter():
@@ -354,6 +553,8 @@ class Forms(QueueCase):
         source = self.form("CreateQueue", fields | {"Tag.Key": "team", "Tag.Value": "a"}).findtext("QueueUrl")
         self.assertEqual(SQS.list_queue_tags(QueueUrl=source)["Tags"], {"team": "a"})
         self.assertEqual(self.form("ListDeadLetterSourceQueues", {}).findtext("QueueUrl"), source)
+        self.form("StartMessageMoveTask", {"SourceArn": self.arn})
+        self.assertEqual(self.form("ListMessageMoveTasks", {"SourceArn": self.arn}).findtext("ListMessageMoveTasksResultEntry/SourceArn"), self.arn)
         self.form("TagQueue", {"Tag.1.Key": "a", "Tag.1.Value": "<b>", "Tag.2.Key": "c", "Tag.2.Value": "d"})
         self.form("UntagQueue", {"TagKey.1": "c"})
         self.assertEqual([(tag.findtext("Key"), tag.findtext("Value")) for tag in self.form("ListQueueTags", {})], [("a", "<b>")])

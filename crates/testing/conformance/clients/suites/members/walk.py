@@ -20,7 +20,7 @@ from suites.members.wire import call, model
 
 HERE = Path(__file__).resolve().parent
 # The number of served operations. It shows one that falls to 501, and a new one that is taken for another.
-SERVED = {"s3": 92, "s3control": 6, "dynamodb": 49, "dynamodbstreams": 4, "iam": 98, "sts": 5, "sqs": 20, "sns": 4}
+SERVED = {"s3": 92, "s3control": 6, "dynamodb": 49, "dynamodbstreams": 4, "iam": 98, "sts": 5, "sqs": 23, "sns": 4}
 # These send the same requests as the operations whose names end with Configuration.
 FORMER_NAMES = {"GetBucketLifecycle", "PutBucketLifecycle", "GetBucketNotification", "PutBucketNotification"}
 
@@ -86,6 +86,12 @@ def prove_refused(probe: Probe, member: Member) -> str | None:
     return None if answer.is_success else f"asks for nothing when it is empty, and gets {answer}"
 
 
+def prove_invalid(probe: Probe, member: Member) -> str | None:
+    request = Request(member)
+    answer = probe.ask(request.having(request.valid))
+    return None if answer.status == 400 and "InvalidAttributeName" in answer.text else f"must get 400 as an invalid name, and gets {answer}"
+
+
 def prove_denied(probe: Probe, member: Member) -> str | None:
     request = Request(member)
     answer = probe.ask(request.having(request.valid))
@@ -104,7 +110,7 @@ def prove_tested(verdict: Verdict) -> str | None:
     return None if name in (HERE.parent / verdict.reason).read_text() else f"is not in {verdict.reason}"
 
 
-PROOFS = {"used": prove_used, "refused": prove_refused, "denied": prove_denied, "harmless": prove_harmless}
+PROOFS = {"used": prove_used, "refused": prove_refused, "invalid": prove_invalid, "denied": prove_denied, "harmless": prove_harmless}
 
 
 def judge(probe: Probe, parent: Member, verdicts: list[Verdict], counts: Counter[str]) -> Iterator[str]:

@@ -166,7 +166,7 @@ class OneAddress(unittest.TestCase):
         self.assertIn("service monitoring", parsed["Error"]["Message"])
 
     def test_presigned_urls_of_other_services_get_a_501(self) -> None:
-        for service, words in [("sqs", b"Authorization header"), ("ec2", b"<Response><Errors><Error>")]:
+        for service, words in [("polly", b"service polly"), ("ec2", b"<Response><Errors><Error>")]:
             reply = sigv4.ask(HOST, request("GET", "/", [("Action", "List")]).presign(signer(service)))
             self.assertEqual((reply.status, reply.code()), (501, "NotImplemented"))
             self.assertIn(words, reply.body)

@@ -232,6 +232,17 @@ class Scene:
     def make_queue_name(self) -> str:
         return self["queue"].rpartition("/")[2]
 
+    def make_dead_arn(self) -> str:
+        """A dead-letter queue with one message. The name of its source ends with `-source`."""
+        arn = self.fill("arn:aws:sqs:us-east-1:$account:dead")
+        url = self.call("sqs", "CreateQueue", QueueName="dead")["QueueUrl"]
+        self.call("sqs", "CreateQueue", QueueName="dead-source", Attributes={"RedrivePolicy": json.dumps({"deadLetterTargetArn": arn})})
+        self.call("sqs", "SendMessage", QueueUrl=url, MessageBody="canary")
+        return arn
+
+    def make_dead_name(self) -> str:
+        return self["dead_arn"].rpartition(":")[2]
+
     def make_receipt(self) -> str:
         return self.call("sqs", "ReceiveMessage", QueueUrl="$queue", WaitTimeSeconds=20)["Messages"][0]["ReceiptHandle"]
 
@@ -245,7 +256,9 @@ class Scene:
             state[f"table {table}"] = self.call("dynamodb", "Scan", TableName=table)["Items"]
         if "table" in self.made:
             state["backups"] = [it["BackupArn"] for it in self.backups()]
-        if "queue" in self.made:
+        if "dead_arn" in self.made:
+            wait_for(lambda: "RUNNING" not in str(self.call("sqs", "ListMessageMoveTasks", SourceArn="$dead_arn")), "the end of the move")
+        if "queue" in self.made or "dead_arn" in self.made:
             for url in self.call("sqs", "ListQueues").get("QueueUrls", []):
                 state[url] = self.call("sqs", "GetQueueAttributes", QueueUrl=url, AttributeNames=["All"])
         return state

@@ -9,7 +9,7 @@ import zlib
 
 from harness.sigv4 import quote
 from suites.access.routes.scene import CONTENT_MD5, FOREIGN, REPLICA, SHAPE
-from suites.access.routes.ways import S3, BrowserForm, Console, Documents, DynamoDb, ItemEditor, Listening, SharedLink, Sqs, Streams, Way, Website
+from suites.access.routes.ways import S3, BrowserForm, Console, Documents, DynamoDb, ItemEditor, Listening, PresignedSqs, SharedLink, Sqs, Streams, Way, Website
 
 
 class Effect(enum.Enum):
@@ -213,12 +213,17 @@ DOCUMENTS = [
 
 RECEIPT = {"ReceiptHandle": "$receipt"}
 RETURNED = RECEIPT | {"VisibilityTimeout": 0}
+MOVE_ACTIONS = "sqs:StartMessageMoveTask sqs:ReceiveMessage sqs:DeleteMessage sqs:GetQueueAttributes sqs:SendMessage"
 
 QUEUES = [
     Route("SendMessage", GROWS, "sqs:SendMessage", Sqs(QueueUrl="$queue", MessageBody="sent")),
     Route("SendMessageBatch", GROWS, "sqs:SendMessage", Sqs(QueueUrl="$queue", Entries=[{"Id": "a", "MessageBody": "sent"}])),
     Route("PurgeQueue", ALTERS, "sqs:PurgeQueue", Sqs(QueueUrl="$queue")),
     Route("ReceiveMessage", READS, "sqs:ReceiveMessage", Sqs(QueueUrl="$queue", MaxNumberOfMessages=10, VisibilityTimeout=0)),
+    Route("PeekMessages", READS, "sqs:ReceiveMessage", Sqs(QueueUrl="$queue")),
+    Route("SendMessage by link", GROWS, "sqs:SendMessage", PresignedSqs(QueueUrl="$queue", MessageBody="sent")),
+    Route("ReceiveMessage by link", READS, "sqs:ReceiveMessage", PresignedSqs(QueueUrl="$queue", VisibilityTimeout="0")),
+    Route("StartMessageMoveTask", ALTERS, MOVE_ACTIONS, Sqs(SourceArn="$dead_arn", DestinationArn="$dead_arn-source")),
     Route("DeleteMessage", ALTERS, "sqs:DeleteMessage", Sqs(QueueUrl="$queue", **RECEIPT)),
     Route("DeleteMessageBatch", ALTERS, "sqs:DeleteMessage", Sqs(QueueUrl="$queue", Entries=[RECEIPT | {"Id": "a"}])),
     Route("ChangeMessageVisibility", ALTERS, "sqs:ChangeMessageVisibility", Sqs(QueueUrl="$queue", **RETURNED)),
@@ -291,7 +296,8 @@ CONSOLE = [
     Route("RestoreTableToTime", GROWS, TO_TIME, Console("POST /tables/$logged/settings", target="copy")),
     Route("DeleteTable", ALTERS, "dynamodb:DeleteTable", Console(ON_TABLE, confirm="$table")),
     Route("SendQueueMessage", GROWS, "sqs:SendMessage", Console(ON_QUEUE, body="sent")),
-    Route("ReceiveQueueMessages", READS, "sqs:ReceiveMessage", Console(ON_QUEUE)),
+    Route("QueueMessages", READS, "sqs:ReceiveMessage", Console("GET /queues/messages?name=$queue_name")),
+    Route("StartMessageMove", ALTERS, MOVE_ACTIONS, Console("POST /queues/queue?name=$dead_name", destination="$dead_name-source")),
     Route("PurgeQueue", ALTERS, "sqs:PurgeQueue", Console(ON_QUEUE, confirm="$queue_name")),
     Route("DeleteQueue", ALTERS, "sqs:DeleteQueue", Console(ON_QUEUE, confirm="$queue_name")),
 ]

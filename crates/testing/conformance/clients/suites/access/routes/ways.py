@@ -28,7 +28,7 @@ class Way(abc.ABC):
     # The crate that serves it.
     face: str
     # Why the column of links, or that of the disabled user, does not apply.
-    no_link: str | None = "only S3 has presigned links and vendors' headers"
+    no_link: str | None = "only S3 has vendors' headers, which the holder of a link could add"
     no_user: str | None = None
     headers: Mapping[str, str] = {}
 
@@ -154,6 +154,13 @@ class Streams(DynamoDb):
 class Sqs(JsonCall):
     face = "api-events"
     service = "sqs"
+
+
+class PresignedSqs(Sqs):
+    def prepare(self, operation: str, scene: Scene, user: User) -> Attempt:
+        query = [("Action", operation), *((name, scene.fill(value)) for name, value in self.members.items())]
+        request = Request("GET", "/", query, host=HOST).presign(sigv4.Identity(user.key.key_id, user.key.secret, service="sqs"))
+        return lambda: send(request)
 
 
 class Documents(Way):

@@ -21,6 +21,9 @@ use types::{AccountId, BatchId, QueueName, SessionId, UnixMillis, limits};
 use super::*;
 use crate::{EventError, Events};
 
+mod moves;
+mod peeks;
+
 /// Counts reads, and holds each batch to what etcd takes by default. It yields, so that concurrent calls interleave.
 #[derive(Default)]
 struct CountingStore {
@@ -62,6 +65,10 @@ fn name(text: &str) -> QueueName {
 fn message(body: impl Into<String>) -> NewMessage {
     let content = MessageContent { body: body.into(), ..MessageContent::default() };
     NewMessage { content, delay_s: None }
+}
+
+fn event(body: &str) -> MessageContent {
+    MessageContent::of_event(body.to_owned())
 }
 
 fn bodies(messages: &[QueuedMessage]) -> Vec<&str> {
@@ -176,7 +183,7 @@ async fn format_3_stores_only_what_release_0_3_reads_and_format_4_reads_that() {
     ] {
         assert!(refusal.unwrap_err().to_string().contains("undercroft upgrade finalize"));
     }
-    bed.one.enqueue_event(&queue, "photos", "a".into(), "old".into()).await.unwrap();
+    bed.one.enqueue_event(&queue, "photos", "a".into(), event("old")).await.unwrap();
     let stored = bed.records(queue.all_records()).await;
     // The counter, the message with version 1, and its due time.
     assert_eq!(stored.len(), 3);
@@ -186,7 +193,7 @@ async fn format_3_stores_only_what_release_0_3_reads_and_format_4_reads_that() {
     assert_eq!(record["settings"].as_object().unwrap().len(), 3);
 
     bed.set_format(4).await;
-    bed.one.enqueue_event(&queue, "photos", "b".into(), "new event".into()).await.unwrap();
+    bed.one.enqueue_event(&queue, "photos", "b".into(), event("new event")).await.unwrap();
     assert!(!bed.current(&queue).await.is_used_by_clients());
     bed.one.send(&queue, &[message("a client's job")]).await.unwrap();
     let stored = format!("{:?}", bed.records(queue.all_records()).await);
