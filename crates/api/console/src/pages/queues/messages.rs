@@ -1,9 +1,8 @@
-//! Sends a message, and shows some. SQS has no way to see a message without receiving it, so that is a form and never a link.
+//! Sends a message, and shows the messages of a queue without receiving them.
 
 use serde_json::{Value, json};
 
 use super::client::{QueueClient, name_in};
-use super::queue;
 use crate::problem::Problem;
 use crate::reply::{Outcome, Reply};
 use crate::visit::Visit;
@@ -20,28 +19,34 @@ pub(super) async fn send(visit: &Visit) -> Outcome {
     let input = json!({ "MessageBody": body, "DelaySeconds": visit.form.optional("delay") });
     QueueClient::of(visit)?.call("SendMessage", input).await.map_err(
         |problem| match &*problem.code {
-            "InvalidParameterValue" if problem.message.starts_with("DelaySeconds") => {
-                problem.at("delay")
+            "InvalidParameterValueException" if problem.message.contains("DelaySeconds") => {
+                Problem::invalid("Give a number from 0 to 900.").at("delay")
             }
-            "InvalidParameterValue" | "InvalidMessageContents" => problem.at("body"),
+            "InvalidParameterValueException" | "InvalidMessageContents" => problem.at("body"),
             _ => problem,
         },
     )?;
     Ok(Reply::Back)
 }
 
-/// The messages stay visible to the queue's readers.
-pub(super) async fn receive(visit: &Visit) -> Outcome {
+pub(super) async fn show(visit: &Visit) -> Outcome {
+    let queue = QueueClient::of(visit)?;
+    let start = visit.query.optional("start");
     let input = json!({
-        "MaxNumberOfMessages": 10,
-        "VisibilityTimeout": 0,
-        "WaitTimeSeconds": 0,
+        "NextToken": start,
         "MessageAttributeNames": ["All"],
         "MessageSystemAttributeNames": ["All"],
     });
-    let reply = QueueClient::of(visit)?.call("ReceiveMessage", input).await?;
-    let messages = reply["Messages"].as_array().into_iter().flatten().map(view).collect();
-    queue::page(visit, Some(messages)).await
+    let reply = queue.call("PeekMessages", input).await?;
+    let messages = reply["Messages"].as_array().into_iter().flatten().map(view);
+    let data = json!({
+        "queue": queue.name.as_str(),
+        "messages": Vec::from_iter(messages),
+        "unreadable": reply["UnreadableCount"],
+        "is_first": start.is_none(),
+        "next": reply["NextToken"],
+    });
+    Reply::page("queues/messages.html", data)
 }
 
 fn view(message: &Value) -> Value {
@@ -53,7 +58,10 @@ fn view(message: &Value) -> Value {
         "id": message["MessageId"],
         "sent_ms": number("SentTimestamp"),
         "receipts": number("ApproximateReceiveCount"),
+        "state": message["State"],
+        "available_ms": message["AvailableTimestamp"],
         "sender": system["SenderId"],
+        "group": system["MessageGroupId"],
         "source": system["DeadLetterQueueSourceArn"].as_str().map(name_in),
         "body": beginning(body, BODY_SHOWN_BYTES),
         "bytes": body.len(),

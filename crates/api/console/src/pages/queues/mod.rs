@@ -1,8 +1,9 @@
-//! The list of queues, and the page of one. Both speak the API of SQS, and offer only what the visitor may do.
+//! The list of queues, and the pages of one. They speak the API of SQS, and offer only what the visitor may do.
 //!
 //! A queue's name goes into the query, because `..` is a valid name.
 
 mod client;
+mod dead_letters;
 mod list;
 mod messages;
 mod queue;
@@ -19,7 +20,8 @@ const LIST: &[FormAction] = actions! {
 
 const QUEUE: &[FormAction] = actions! {
     "SendQueueMessage" "The message was sent." messages::send;
-    "ReceiveQueueMessages" "The messages were received." messages::receive;
+    "StartMessageMove" "The move has started." dead_letters::start;
+    "CancelMessageMove" "The move was stopped." dead_letters::cancel;
     "SaveQueueSettings" "The settings were saved." settings::save_numbers;
     "SetDeadLetterQueue" "The dead-letter queue was saved." settings::set_dead_letter_queue;
     "SaveQueuePolicy" "The queue's policy was saved." settings::save_policy;
@@ -38,10 +40,18 @@ pub(super) static SECTION: MenuSection = MenuSection {
             |visit| Box::pin(queue::show(visit)),
             QUEUE,
         ),
+        Route::page(
+            "/queues/messages",
+            "QueueMessages",
+            SignedIn,
+            |visit| Box::pin(messages::show(visit)),
+            &[],
+        ),
     ],
     files: embed![
         "templates/queues/list.html",
         "templates/queues/queue.html",
+        "templates/queues/dead_letters.html",
         "templates/queues/messages.html",
     ],
 };

@@ -1,29 +1,29 @@
 //! The page of a queue, its purge and its deletion.
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::client::{QueueClient, all_names, arn, may, names_in};
-use super::settings;
+use super::{dead_letters, settings};
 use crate::problem::{Problem, UnlessDenied as _};
 use crate::reply::{Link, Outcome, Reply};
 use crate::visit::Visit;
 
 /// The actions that the page offers if the gate would allow them.
-const ACTIONS: [&str; 6] = [
+const ACTIONS: [&str; 11] = [
     "sqs:SendMessage",
     "sqs:ReceiveMessage",
+    "sqs:DeleteMessage",
+    "sqs:GetQueueAttributes",
     "sqs:SetQueueAttributes",
+    "sqs:StartMessageMoveTask",
+    "sqs:CancelMessageMoveTask",
+    "sqs:ListMessageMoveTasks",
     "sqs:ListDeadLetterSourceQueues",
     "sqs:PurgeQueue",
     "sqs:DeleteQueue",
 ];
 
 pub(super) async fn show(visit: &Visit) -> Outcome {
-    page(visit, None).await
-}
-
-/// `received` has the messages that a form has just received.
-pub(super) async fn page(visit: &Visit, received: Option<Vec<Value>>) -> Outcome {
     let queue = QueueClient::of(visit)?;
     let name = queue.name.as_str();
     let attributes = queue.attributes().await.unless_denied()?;
@@ -34,6 +34,14 @@ pub(super) async fn page(visit: &Visit, received: Option<Vec<Value>>) -> Outcome
         let reply = queue.call("ListDeadLetterSourceQueues", json!({})).await.unless_denied()?;
         sources.extend(reply.iter().flat_map(|reply| names_in(&reply["queueUrls"])));
     }
+    let mut task = None;
+    if is_allowed("ListMessageMoveTasks") && attributes.is_some() {
+        task = dead_letters::last_task(visit, &queue).await.unless_denied()?.flatten();
+    }
+    let may_empty =
+        ["ReceiveMessage", "DeleteMessage", "GetQueueAttributes"].into_iter().all(is_allowed);
+    // A visitor who may not list the sources can still have a dead-letter queue here.
+    let may_be_target = !sources.is_empty() || !is_allowed("ListDeadLetterSourceQueues");
     let mut others = Vec::new();
     if is_allowed("SetQueueAttributes") && may(visit, "ListQueues", "*").await? {
         others = all_names(&queue.client).await.unless_denied()?.unwrap_or_default();
@@ -48,7 +56,10 @@ pub(super) async fn page(visit: &Visit, received: Option<Vec<Value>>) -> Outcome
         "settings": attributes.as_ref().map(settings::view).transpose()?,
         "sources": sources,
         "others": others,
-        "received": received,
+        "is_moving": task.as_ref().is_some_and(|task| task["status"] == "RUNNING"),
+        "task": task,
+        "may_move": may_empty && may_be_target && is_allowed("StartMessageMoveTask"),
+        "may_stop": may_empty && is_allowed("CancelMessageMoveTask"),
     });
     Reply::page("queues/queue.html", data)
 }

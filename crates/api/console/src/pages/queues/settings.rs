@@ -79,7 +79,12 @@ pub(super) async fn save_policy(visit: &Visit) -> Outcome {
 /// An empty name removes the redrive policy.
 pub(super) async fn set_dead_letter_queue(visit: &Visit) -> Outcome {
     let mut policy = String::new();
+    let queue = QueueClient::of(visit)?;
     if let Some(target) = visit.form.optional("target") {
+        // SQS takes this, but no message would move.
+        if target == queue.name.as_str() {
+            return Err(Problem::invalid("Choose another queue than this one.").at("target"));
+        }
         let malformed = |_| Problem::invalid("No queue has such a name.").at("target");
         let target = arn(visit, QueueName::new(target).map_err(malformed)?.as_str())?;
         let receipts = visit.form.required("receipts")?;
@@ -89,6 +94,6 @@ pub(super) async fn set_dead_letter_queue(visit: &Visit) -> Outcome {
         let is_count = problem.message.starts_with("maxReceiveCount");
         problem.at(if is_count { "receipts" } else { "target" })
     };
-    QueueClient::of(visit)?.set(json!({ "RedrivePolicy": policy })).await.map_err(blame)?;
+    queue.set(json!({ "RedrivePolicy": policy })).await.map_err(blame)?;
     Ok(Reply::Back)
 }

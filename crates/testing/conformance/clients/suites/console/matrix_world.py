@@ -112,6 +112,12 @@ class World:
         redrive = {"deadLetterTargetArn": f"arn:aws:sqs:us-east-1:{self.account}:canarydead", "maxReceiveCount": 1000}
         jobs = self.sqs.create_queue(QueueName="jobs", Attributes={"RedrivePolicy": json.dumps(redrive)})["QueueUrl"]
         self.sqs.send_message(QueueUrl=jobs, MessageBody="canarymessage")
+        # A task that moves one of these messages in a second outlasts its cases.
+        dead = self.sqs.create_queue(QueueName="moving-dead")["QueueUrl"]
+        redrive = {"deadLetterTargetArn": f"arn:aws:sqs:us-east-1:{self.account}:moving-dead"}
+        self.sqs.create_queue(QueueName="moving", Attributes={"RedrivePolicy": json.dumps(redrive)})
+        for _ in range(60):
+            self.sqs.send_message_batch(QueueUrl=dead, Entries=[{"Id": str(it), "MessageBody": "dead"} for it in range(10)])
         rule = {"QueueArn": f"arn:aws:sqs:us-east-1:{self.account}:canaryevents", "Events": ["s3:ObjectCreated:*"]}
         self.s3.put_bucket_notification_configuration(
             Bucket="canarybucket", NotificationConfiguration={"QueueConfigurations": [rule]}
@@ -181,6 +187,7 @@ class World:
                 | {"Principal": {"AWS": self.account}}
             ),
             "queue_policy": lambda: policy(allow("sqs:SendMessage") | {"Principal": {"AWS": self.account}}),
+            "move_task": lambda: self.move_tasks()[0]["TaskHandle"],
             "policy": lambda: f"arn:aws:iam::{self.account}:policy/shared",
             "upload": lambda: self.upload()["UploadId"],
             "etag": lambda: self.s3.list_parts(**self.upload())["Parts"][0]["ETag"],
@@ -232,6 +239,7 @@ class World:
             "buckets": self.buckets,
             "tables": self.tables,
             "queues": self.queues,
+            "move tasks": lambda: [task["Status"] for task in self.move_tasks()],
             "cluster": self.cluster,
         }
         if route == "/cluster/backups":
@@ -309,9 +317,12 @@ class World:
         )
 
     def queues(self) -> Any:
-        # Events reach the other queue at their own pace.
-        urls = [url for url in self.sqs.list_queues()["QueueUrls"] if not url.endswith("canaryevents")]
+        # Events and moved messages reach the other queues at their own pace.
+        urls = [url for url in self.sqs.list_queues()["QueueUrls"] if not url.endswith(("canaryevents", "moving", "moving-dead"))]
         return {url: self.sqs.get_queue_attributes(QueueUrl=url, AttributeNames=["All"])["Attributes"] for url in urls}
+
+    def move_tasks(self) -> list[Any]:
+        return self.sqs.list_message_move_tasks(SourceArn=f"arn:aws:sqs:us-east-1:{self.account}:moving-dead")["Results"]
 
     def identities(self) -> Any:
         def whole(noun: str) -> list[Any]:

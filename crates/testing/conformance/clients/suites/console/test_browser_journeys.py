@@ -6,6 +6,7 @@ The server is `serve` with five drives, on this machine. `dev` would refill an e
 import contextlib
 import datetime
 import http.server
+import json
 import re
 import threading
 import unittest
@@ -164,12 +165,11 @@ class Journeys(unittest.TestCase):
         tab.field("body").fill(body)
         tab.follow(tab.button("Send"))
 
-        tab.button("View messages").click()
-        expect(tab.page.get_by_role("dialog")).to_contain_text("raises its receive count")
-        tab.follow(tab.button("Receive messages"))
-        self.assertEqual(tab.page.locator("#received pre").text_content(), body)
+        tab.follow(tab.page.get_by_role("link", name="View messages"))
+        self.assertEqual(tab.page.locator("#messages pre").text_content(), body)
         [message] = sqs.receive_message(QueueUrl=url, VisibilityTimeout=0, MessageSystemAttributeNames=["All"])["Messages"]
-        self.assertEqual((message["Body"], message["Attributes"]["ApproximateReceiveCount"]), (body, "2"))
+        self.assertEqual((message["Body"], message["Attributes"]["ApproximateReceiveCount"]), (body, "1"))
+        tab.follow(tab.page.get_by_role("link", name=name))
 
         tab.button("Purge queue").click()
         tab.field("confirm").fill(name)
@@ -182,6 +182,26 @@ class Journeys(unittest.TestCase):
         tab.follow(tab.button("Delete queue"))
         self.assertEqual(tab.path, "/queues")
         self.assertRaises(sqs.exceptions.QueueDoesNotExist, sqs.get_queue_url, QueueName=name)
+
+    def test_dead_letters_are_sent_back_and_the_page_follows_the_move(self) -> None:
+        sqs = client("sqs")
+        name = unique("jobs")
+        dead = sqs.create_queue(QueueName=f"{name}-dead")["QueueUrl"]
+        arn = sqs.get_queue_attributes(QueueUrl=dead, AttributeNames=["QueueArn"])["Attributes"]["QueueArn"]
+        redrive = json.dumps({"deadLetterTargetArn": arn, "maxReceiveCount": 1})
+        url = sqs.create_queue(QueueName=name, Attributes={"RedrivePolicy": redrive})["QueueUrl"]
+        sqs.send_message(QueueUrl=url, MessageBody="job")
+        for _ in range(2):
+            sqs.receive_message(QueueUrl=url, VisibilityTimeout=0)
+        tab = self.root_at("Queues")
+        tab.go(f"/queues/queue?name={name}-dead")
+        tab.button("Send messages back").click()
+        dialog = tab.page.get_by_role("dialog")
+        expect(dialog).to_contain_text("the 1 available message")
+        tab.follow(dialog.get_by_role("button", name="Send messages back"))
+        expect(tab.page.locator("#move")).to_contain_text("Done Moved 1 of 1 message", timeout=60_000)
+        expect(tab.page.locator("#counts")).to_contain_text(re.compile(r"Available\s*0"))
+        self.assertEqual([it["Body"] for it in sqs.receive_message(QueueUrl=url)["Messages"]], ["job"])
 
     def test_a_form_returns_to_its_section_and_a_dialog_keeps_its_buttons_in_view(self) -> None:
         name = unique("jobs")

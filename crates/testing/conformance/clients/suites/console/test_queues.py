@@ -3,7 +3,7 @@
 import json
 from typing import Any
 
-from harness.console.harness import ConsoleCase, Page, Visitor, allow, client, link, main, new_tenant, new_user, unique
+from harness.console.harness import ConsoleCase, Page, Visitor, allow, client, link, main, new_tenant, new_user, unique, wait_for
 
 SQS = client("sqs")
 
@@ -18,6 +18,7 @@ class Queues(ConsoleCase):
         super().setUp()
         self.name = unique("jobs")
         self.path = link("/queues/queue", name=self.name)
+        self.messages = link("/queues/messages", name=self.name)
         self.assert_done(self.console.submit("/queues", "CreateQueue", name=self.name))
         self.url = SQS.get_queue_url(QueueName=self.name)["QueueUrl"]
 
@@ -25,7 +26,7 @@ class Queues(ConsoleCase):
         return SQS.get_queue_attributes(QueueUrl=self.url, AttributeNames=["All"])["Attributes"]
 
     def send(self, body: str = "job", **more: Any) -> None:
-        SQS.send_message(QueueUrl=self.url, MessageBody=body, **more)
+        SQS.send_message(**{"QueueUrl": self.url, "MessageBody": body} | more)
 
     def test_the_list_counts_the_messages_of_each_state(self) -> None:
         for delay_s in (0, 0, 0, 0, 0, 900):
@@ -42,19 +43,27 @@ class Queues(ConsoleCase):
             self.assertEqual(self.console.get("/queues/queue", name=name).status, 404)
         self.assert_shows(self.console.submit("/queues", "CreateQueue", name=".."), ":..")
 
-    def test_viewing_counts_one_receive_and_hides_nothing(self) -> None:
+    def test_viewing_counts_no_receive_and_hides_nothing(self) -> None:
         SQS.set_queue_attributes(QueueUrl=self.url, Attributes={"ReceiveMessageWaitTimeSeconds": "20"})
-        self.assert_shows(self.console.submit(self.path, "ReceiveQueueMessages"), "No message is available")
+        self.assert_shows(self.console.get(self.messages), "The queue is empty")
         for field, fields in (("body", {"body": ""}), ("body", {"body": "\x01"}), ("delay", {"body": "a", "delay": "901"})):
             self.assert_refused(self.console.submit(self.path, "SendQueueMessage", fields), field)
         self.assert_done(self.console.submit(self.path, "SendQueueMessage", body="late", delay="900"))
         long = "a" + "é" * 20_000
         self.send(long, MessageAttributes={"raw": {"DataType": "Binary", "BinaryValue": b"\0\xff\xfe"}})
         self.assertNotIn("éé", self.console.get(self.path).text)
-        page = self.assert_shows(self.console.submit(self.path, "ReceiveQueueMessages"), "1 message", "only the beginning", "AP/+")
+        page = self.assert_shows(self.console.get(self.messages), "2 messages", "Delayed until", "never received", "only the beginning", "AP/+")
         self.assertNotIn(long, page.text)
         [message] = SQS.receive_message(QueueUrl=self.url, WaitTimeSeconds=0, MessageSystemAttributeNames=["All"])["Messages"]
-        self.assertEqual(message["Attributes"]["ApproximateReceiveCount"], "2")
+        self.assertEqual(message["Attributes"]["ApproximateReceiveCount"], "1")
+        self.assert_shows(self.console.get(self.messages), "In flight until", "received 1 time")
+
+    def test_the_messages_come_in_pages_of_ten(self) -> None:
+        for number in range(11):
+            self.send(f"job-{number}.")
+        first = self.assert_shows(self.console.get(self.messages), "10 messages on this page", "job-9.")
+        second = self.assert_shows(self.console.get(first.links["Next"]), "1 message on this page", "job-10.")
+        self.assertNotIn("Next", second.links)
 
     def test_an_old_form_undoes_no_change(self) -> None:
         shared = json.dumps({"Statement": allow("sqs:SendMessage") | {"Principal": "*"}})
@@ -73,17 +82,29 @@ class Queues(ConsoleCase):
     def test_the_dead_letter_queue(self) -> None:
         dead = f"{self.name}-dead"
         self.assert_refused(self.console.submit(self.path, "SetDeadLetterQueue", target=dead), "target")
+        self.assert_refused(self.console.submit(self.path, "SetDeadLetterQueue", target=self.name), "target")
         SQS.create_queue(QueueName=dead)
         self.assert_refused(self.console.submit(self.path, "SetDeadLetterQueue", target=dead, receipts="0"), "receipts")
         page = self.assert_done(self.console.submit(self.path, "SetDeadLetterQueue", target=dead, receipts="1"))
-        self.assertIn(f"After 1 receive, a message moves to the dead-letter queue {dead}", page.text_of("ReceiveQueueMessages"))
+        self.assert_shows(page, f"After 1 receive, a message moves to {dead}")
+        self.assertNotIn("StartMessageMove", offered(page))
         redrive = {"deadLetterTargetArn": self.attributes()["QueueArn"] + "-dead", "maxReceiveCount": 1}
         self.assertEqual(json.loads(self.attributes()["RedrivePolicy"]), redrive)
         self.send()
-        for _ in range(2):
-            SQS.receive_message(QueueUrl=self.url, VisibilityTimeout=0)
-        target = self.console.submit(page.links[dead], "ReceiveQueueMessages")
-        self.assert_shows(target, f"Moved here from {self.name}", f"is the dead-letter queue of {self.name}")
+        SQS.receive_message(QueueUrl=self.url, VisibilityTimeout=0)
+        for _ in range(3):
+            self.assert_shows(self.console.get(self.messages), "received 1 time")
+        SQS.receive_message(QueueUrl=self.url, VisibilityTimeout=0)
+        target = self.assert_shows(self.console.get(page.links[dead]), f"is the dead-letter queue of {self.name}")
+        self.assert_shows(self.console.get(target.links["View messages"]), f"Moved here from {self.name}")
+
+        self.send(QueueUrl=f"{self.url}-dead")
+        for field, value in (("destination", "missing"), ("destination", dead), ("rate", "501")):
+            self.assert_refused(self.console.submit(page.links[dead], "StartMessageMove", {field: value}), field)
+        self.assert_done(self.console.submit(page.links[dead], "StartMessageMove"))
+        wait_for(lambda: "Moved 1 of 2 messages" in self.console.get(page.links[dead]).text, "the move")
+        self.assert_shows(self.console.get(page.links[dead]), "Failed", "have no source")
+        self.assert_shows(self.console.get(self.messages), "never received")
         self.assert_done(self.console.submit(self.path, "SetDeadLetterQueue", target=""))
         self.assertNotIn("RedrivePolicy", self.attributes())
 
