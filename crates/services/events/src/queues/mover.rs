@@ -114,6 +114,9 @@ impl QueueMover {
         {
             return Err(error);
         }
+        for error in errors {
+            tracing::warn!(%error, "a step of a move task failed, and will be repeated");
+        }
         let earliest = self.next_steps.values().min();
         Ok(match earliest.map_or(POLL, |at| at.saturating_sub(clock.monotonic())) {
             Duration::ZERO => Progress::More,

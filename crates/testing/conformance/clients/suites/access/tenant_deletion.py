@@ -51,6 +51,9 @@ def run_sweepers() -> None:
 class Deletion(unittest.TestCase):
     def furnish(self, scene: Scene) -> None:
         scene.fill("$queue $function $upload $backup $logged $snapshot")
+        queue_arn = "arn:aws:sqs:us-east-1:$account:$queue_name"
+        scene.call("sqs", "SetQueueAttributes", QueueUrl="$queue", Attributes={"RedrivePolicy": f'{{"deadLetterTargetArn": "{queue_arn}"}}'})
+        scene.call("sqs", "StartMessageMoveTask", SourceArn=queue_arn)
         scene.s3("GET /$bucket/dir/canarykey")
         scene.s3("PUT /$bucket?lifecycle", body=LIFECYCLE)
         scene.s3("POST /$bucket/$archived?restore", body="<RestoreRequest><Days>1</Days></RestoreRequest>")
