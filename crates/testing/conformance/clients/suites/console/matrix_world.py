@@ -239,7 +239,6 @@ class World:
             "buckets": self.buckets,
             "tables": self.tables,
             "queues": self.queues,
-            "move tasks": lambda: [task["Status"] for task in self.move_tasks()],
             "cluster": self.cluster,
         }
         if route == "/cluster/backups":
@@ -319,7 +318,8 @@ class World:
     def queues(self) -> Any:
         # Events and moved messages reach the other queues at their own pace.
         urls = [url for url in self.sqs.list_queues()["QueueUrls"] if not url.endswith(("canaryevents", "moving", "moving-dead"))]
-        return {url: self.sqs.get_queue_attributes(QueueUrl=url, AttributeNames=["All"])["Attributes"] for url in urls}
+        attributes = {url: self.sqs.get_queue_attributes(QueueUrl=url, AttributeNames=["All"])["Attributes"] for url in urls}
+        return attributes, [task["Status"] for task in self.move_tasks()]
 
     def move_tasks(self) -> list[Any]:
         return self.sqs.list_message_move_tasks(SourceArn=f"arn:aws:sqs:us-east-1:{self.account}:moving-dead")["Results"]
