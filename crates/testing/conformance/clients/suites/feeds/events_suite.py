@@ -230,7 +230,7 @@ class Webhooks(EventCase):
         root.create_topic(Name=name, Attributes=moved)
         root.delete_topic(TopicArn=creator.create_topic(Name=name, Attributes=moved)["TopicArn"])
         url = self.sqs.create_queue(QueueName=name)["QueueUrl"]
-        with self.assertRaisesRegex(Exception, "exists with other settings"):
+        with self.assertRaisesRegex(Exception, "exists with the same name and a different value"):
             client("sqs", ENDPOINT, key).create_queue(QueueName=name, Attributes={"VisibilityTimeout": "1"})
         self.sqs.delete_queue(QueueUrl=url)
 
