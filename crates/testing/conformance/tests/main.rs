@@ -32,6 +32,7 @@ mod health;
 mod hostile;
 mod keyring;
 mod keys;
+mod kubernetes;
 mod lifecycle;
 mod logs;
 mod loss_and_rot;

@@ -53,16 +53,16 @@ def output(*command: Any, **more: Any) -> str:
 
 def tool(name: str) -> str:
     """A program that `cargo xtask setup` has installed, or found on the PATH."""
-    places = [ROOT / ".servers/helm/bin", ROOT / ".servers/usr/bin", os.environ["PATH"]]
+    places = [ROOT / ".servers" / name / "bin", ROOT / ".servers/usr/bin", os.environ["PATH"]]
     found = shutil.which(name, path=os.pathsep.join(map(str, places)))
     assert found, f"{name} is missing: run `cargo xtask setup`"
     return found
 
 
-def helm_template(values: dict[str, Any], release: str = "undercroft", flags: tuple[str, ...] = ()) -> subprocess.CompletedProcess[str]:
+def helm_template(values: dict[str, Any], release: str = "undercroft", flags: tuple[str, ...] = (), chart: Path = CHART) -> subprocess.CompletedProcess[str]:
     text = json.dumps({"existingSecret": "undercroft"} | values)
     version = "1.35.0" if values.get("zones") else "1.30.0"
-    return run(tool("helm"), "template", release, CHART, "--kube-version", version, "--values", "-", *flags, input=text)
+    return run(tool("helm"), "template", release, chart, "--kube-version", version, "--values", "-", *flags, input=text)
 
 
 @contextmanager

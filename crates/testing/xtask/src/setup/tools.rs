@@ -47,6 +47,9 @@ pub(super) const TOOLS: &[Tool] = &[
     tool("weed", Source::CondaOnly("seaweedfs=4.18")),
     // The next major version may change flags and output.
     conda("helm", "kubernetes-helm=4", "version"),
+    // The first package also has the controller manager and the scheduler. `docs/reference/chart.md` names this version.
+    tool("kube-apiserver", Source::CondaOnly("kubernetes-server=1.34")),
+    tool("kubectl", Source::CondaOnly("kubernetes-client=1.34")),
     conda("actionlint", "actionlint=1", "-version"),
     // This feature marks Node 20.19, the oldest that eslint supports. Debian 12 has Node 18.
     conda("node", "nodejs=22", "--eval=process.exit(process.features.require_module ? 0 : 1)"),

@@ -126,6 +126,20 @@ class ChartOptions(unittest.TestCase):
         self.assertNotEqual(pod_of(render(first | GATEWAYS), "Deployment"), pod_of(pooled, "Deployment"))
         self.assertEqual(pod_of(pooled, "StatefulSet"), pod_of(render({}), "StatefulSet"))
 
+    def test_a_stopped_pod_differs_only_in_its_command_its_probes_and_one_mount(self) -> None:
+        serving = pod_of(self.every_option, "StatefulSet")
+        stopped = pod_of(render(EVERY_OPTION | {"maintenance": "stopped"}), "StatefulSet")
+        [container] = stopped["spec"]["containers"]
+        self.assertEqual((container["args"], container["volumeMounts"].pop()["mountPath"]), (["idle"], "/recovery"))
+        self.assertEqual(stopped["spec"]["volumes"].pop()["secret"]["secretName"], "undercroft-recovery")
+        container |= {name: serving["spec"]["containers"][0][name] for name in ("args", "startupProbe", "livenessProbe", "readinessProbe", "lifecycle")}
+        self.assertEqual(stopped, serving)
+        self.assertIn("needs updatePartition=0", helm_template({"maintenance": "stopped", "updatePartition": 1}).stderr)
+
+    def test_an_extra_variable_overrides_the_charts_own(self) -> None:
+        pod = pod_of(render({"settings": {"region": "a"}, "extraEnv": [{"name": "UNDERCROFT_REGION", "value": "b"}]}), "StatefulSet")
+        self.assertEqual([entry["value"] for entry in pod["spec"]["containers"][0]["env"] if entry["name"] == "UNDERCROFT_REGION"], ["b"])
+
     def test_an_upgrade_changes_no_immutable_field(self) -> None:
         labels = {"app.kubernetes.io/name": "undercroft", "app.kubernetes.io/instance": "undercroft"}
         claim = {"metadata": {"name": "data"}, "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "100Gi"}}}}
@@ -136,7 +150,7 @@ class ChartOptions(unittest.TestCase):
 
     def test_reused_values_of_an_older_chart_get_the_defaults(self) -> None:
         # A null removes the default of values.yaml, as `--reuse-values` does.
-        older = {"gateways": None, "zones": None, "ingress": None, "setup": None, "service": {"console": None}}
+        older = {"gateways": None, "zones": None, "ingress": None, "setup": None, "maintenance": None, "service": {"console": None}}
         self.assertEqual(render(older), render({}))
         absent = dict.fromkeys(["replicas", "takeTraffic", "settings", "resources", "nodeSelector", "tolerations"])
         self.assertEqual(render(older | {"gateways": absent | {"enabled": True}}), render(GATEWAYS))
