@@ -6,35 +6,32 @@ use clap::Args;
 use front::IpRange;
 use host::cluster::Cluster;
 use logging::LogOptions;
-use otlp::{Endpoint, EndpointError, Exporter, Exporting, Service};
-use outbound::{OutboundClient, OutboundOptions};
+use otlp::{Endpoint, ExportOptions, ExportPlan, Exporter, Exporting, OwnSettings, Service};
+use outbound::{OutboundClient, OutboundOptions, TrustedRoots};
 use runtime::Runtime;
 use runtime::disk::RealDisk;
 
 use crate::values::time;
-
-/// The variable by which all programs of a machine are told of its collector.
-const STANDARD_VARIABLE: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
 
 /// Options about single requests.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct TraceArgs {
     /// OpenTelemetry collector for traces, by OTLP over HTTP or HTTPS.
     ///
-    /// Without it, the server reads OTEL_EXPORTER_OTLP_ENDPOINT.
+    /// Without it, the server reads OTEL_EXPORTER_OTLP_ENDPOINT. It also obeys OpenTelemetry's other variables: see
+    /// docs/operate/observability.md.
     #[arg(long, value_name = "URL", env = "UNDERCROFT_OTLP_ENDPOINT")]
     otlp_endpoint: Option<Endpoint>,
     /// Fraction of requests to trace, 0 to 1.
     ///
-    /// A client's `traceparent` header overrides it.
+    /// A client's `traceparent` header overrides it. [default: as OTEL_TRACES_SAMPLER says, else 1]
     #[arg(
         long,
         value_name = "FRACTION",
         env = "UNDERCROFT_TRACE_SAMPLE",
-        default_value = "1",
         value_parser = fraction
     )]
-    trace_sample: f64,
+    trace_sample: Option<f64>,
     /// Log a warning for requests slower than this; 0 means never.
     ///
     /// Time spent waiting for the client does not count.
@@ -59,13 +56,10 @@ pub(crate) struct TraceArgs {
 }
 
 impl TraceArgs {
-    fn endpoint(&self) -> Result<Option<Endpoint>, EndpointError> {
-        if self.otlp_endpoint.is_some() {
-            return Ok(self.otlp_endpoint.clone());
-        }
-        #[allow(clippy::disallowed_methods, reason = "a second variable for one flag")]
-        let standard = std::env::var(STANDARD_VARIABLE).ok().filter(|url| !url.is_empty());
-        standard.map(|url| url.parse()).transpose()
+    fn export_plan(&self) -> ExportPlan {
+        let own = OwnSettings { endpoint: self.otlp_endpoint.clone(), share: self.trace_sample };
+        let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
+        ExportPlan::read(own, std::env::vars_os().map(|(name, value)| (text(name), text(value))))
     }
 }
 
@@ -78,18 +72,26 @@ pub(crate) fn start_log(
     outbound: &OutboundOptions,
     log: &LogOptions,
 ) -> anyhow::Result<Option<Exporter>> {
-    let endpoint = args.endpoint();
-    let traces = |endpoint| {
-        let (tls, runtime) = (outbound.tls(&RealDisk)?, Runtime::real());
-        let client = OutboundClient::unguarded(tls, outbound.proxies()?, runtime.clock.clone());
-        anyhow::Ok(otlp::traces(endpoint, client, args.trace_sample, runtime))
-    };
-    let (spans, exporter) = endpoint.clone().ok().flatten().map(traces).transpose()?.unzip();
-    logging::start(log, spans)?;
-    if let Err(error) = endpoint {
-        // It was said to all programs: no reason for one not to start.
-        tracing::warn!("no traces are sent, {STANDARD_VARIABLE} is of no use here: {error}");
+    let ExportPlan { mut options, mut warnings } = args.export_plan();
+    let mut trust = outbound.clone();
+    if let Some(file) = options.as_ref().and_then(|options| options.certificate.clone()) {
+        // All programs of the machine share the variable, so its fault does not stop this one.
+        if let Err(error) = TrustedRoots::empty().add_file(&RealDisk, &file) {
+            let variable = "the file of OTEL_EXPORTER_OTLP_CERTIFICATE is not usable";
+            warnings.push(format!("the server sends no traces: {variable}: {error}"));
+            options = None;
+        }
+        trust.ca_file = Some(file);
     }
+    let traces = |options: ExportOptions| {
+        let runtime = Runtime::real();
+        let tls = trust.tls(&RealDisk)?;
+        let client = OutboundClient::unguarded(tls, outbound.proxies()?, runtime.clock.clone());
+        anyhow::Ok(otlp::traces(options, client, runtime))
+    };
+    let (spans, exporter) = options.map(traces).transpose()?.unzip();
+    logging::start(log, spans)?;
+    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     Ok(exporter)
 }
 

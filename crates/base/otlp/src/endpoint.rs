@@ -19,15 +19,19 @@ pub struct Endpoint(pub(crate) TargetUrl);
 )]
 pub struct EndpointError;
 
+impl Endpoint {
+    /// The URL as it stands, without the usual path of traces.
+    pub(crate) fn exact(text: &str) -> Result<Self, EndpointError> {
+        let url = text.parse::<TargetUrl>().ok().filter(|url| !url.path().contains('?'));
+        url.map(Self).ok_or(EndpointError)
+    }
+}
+
 impl FromStr for Endpoint {
     type Err = EndpointError;
 
     fn from_str(text: &str) -> Result<Self, EndpointError> {
-        let url = text
-            .parse::<TargetUrl>()
-            .ok()
-            .filter(|url| !url.path().contains('?'))
-            .ok_or(EndpointError)?;
+        let Self(url) = Self::exact(text)?;
         let base = url.path().trim_end_matches('/');
         let base = base.strip_suffix(TRACES).unwrap_or(base);
         format!("{}{base}{TRACES}", url.endpoint().origin())

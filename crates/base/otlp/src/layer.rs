@@ -17,6 +17,7 @@ use tracing_subscriber::registry::LookupSpan;
 
 use crate::caller::Caller;
 use crate::message::{Attribute, ERROR, INTERNAL, SERVER, Span, Status, Value};
+use crate::options::TraceSampler;
 
 /// The field that only requests have.
 const KIND: &str = "otel.kind";
@@ -28,7 +29,7 @@ const TEXT_MAX_BYTES: usize = 256;
 /// Sees spans begin and end. To be added to a subscriber behind its [`Spans::filter`].
 pub struct Spans {
     runtime: Runtime,
-    share: f64,
+    sampler: TraceSampler,
     queue: mpsc::Sender<Span>,
     lost: Arc<AtomicU64>,
 }
@@ -51,11 +52,11 @@ struct Trace {
 impl Spans {
     pub(crate) fn new(
         runtime: Runtime,
-        share: f64,
+        sampler: TraceSampler,
         queue: mpsc::Sender<Span>,
         lost: Arc<AtomicU64>,
     ) -> Self {
-        Self { runtime, share, queue, lost }
+        Self { runtime, sampler, queue, lost }
     }
 
     /// What it has a use for.
@@ -75,14 +76,13 @@ impl Spans {
         let zero_unix_ns = wall_ns.saturating_sub(self.monotonic_ns());
         let trace = Arc::new(Trace { zero_unix_ns, spans: AtomicU32::new(1) });
         let mut open = self.open(attributes, trace, Bytes::copy_from_slice(&id.to_be_bytes()));
+        if let Some(caller) = open.caller {
+            open.span.trace_id = Bytes::copy_from_slice(&caller.trace.to_be_bytes());
+            open.span.parent_span_id = Bytes::copy_from_slice(&caller.span.to_be_bytes());
+        }
         let is_chosen = match open.caller {
-            Some(caller) => {
-                open.span.trace_id = Bytes::copy_from_slice(&caller.trace.to_be_bytes());
-                open.span.parent_span_id = Bytes::copy_from_slice(&caller.span.to_be_bytes());
-                caller.is_sampled
-            }
-            // The id is random: its last half is a number between 0 and 1.
-            None => (id as u64) as f64 / 2_f64.powi(64) < self.share,
+            Some(caller) if self.sampler.is_parent_based => caller.is_sampled,
+            caller => rank(caller.map_or(id, |caller| caller.trace)) < self.sampler.share,
         };
         is_chosen.then_some(open)
     }
@@ -112,6 +112,14 @@ impl Spans {
         attributes.record(&mut open);
         open
     }
+}
+
+/// A number from 0 to below 1, from the last seven bytes of a trace's id, which are random. All machines therefore make
+/// the same choice for one trace.
+fn rank(trace: u128) -> f64 {
+    let random = trace as u64 & ((1 << 56) - 1);
+    // A float holds 53 bits exactly.
+    (random >> 3) as f64 / 2_f64.powi(53)
 }
 
 impl<S: Subscriber + for<'s> LookupSpan<'s>> Layer<S> for Spans {

@@ -21,6 +21,7 @@ mod endpoint;
 mod exporter;
 mod layer;
 mod message;
+mod options;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -32,22 +33,21 @@ use tokio::sync::mpsc;
 pub use endpoint::{Endpoint, EndpointError};
 pub use exporter::{Exporter, Exporting, Service};
 pub use layer::Spans;
+pub use options::{ExportOptions, ExportPlan, OwnSettings, TraceSampler};
 
 /// Spans that may wait to be sent, each of about a kilobyte at most.
 const QUEUE_SPANS: usize = 8192;
 
-/// The two ends of the way to the collector at `endpoint`. Of the requests whose callers do not say whether they are to
-/// be traced, `share` are (0 is none, 1 is all).
+/// The two ends of the way to the collector.
 pub fn traces(
-    endpoint: Endpoint,
+    options: ExportOptions,
     client: OutboundClient,
-    share: f64,
     runtime: Runtime,
 ) -> (Spans, Exporter) {
     let (queue, waiting) = mpsc::channel(QUEUE_SPANS);
     let lost = Arc::new(AtomicU64::new(0));
-    let exporter = Exporter::new(endpoint, client, waiting, lost.clone(), runtime.clock.clone());
-    (Spans::new(runtime, share, queue, lost), exporter)
+    let spans = Spans::new(runtime.clone(), options.sampler, queue, lost.clone());
+    (spans, Exporter::new(options, client, waiting, lost, runtime))
 }
 
 #[cfg(test)]

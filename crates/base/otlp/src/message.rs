@@ -17,6 +17,22 @@ pub(crate) struct Export {
     pub(crate) resources: Vec<ResourceSpans>,
 }
 
+/// `ExportTraceServiceResponse`.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct ExportReply {
+    #[prost(message, optional, tag = "1")]
+    pub(crate) partial: Option<PartialSuccess>,
+}
+
+/// `ExportTracePartialSuccess`.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct PartialSuccess {
+    #[prost(int64, tag = "1")]
+    pub(crate) rejected_spans: i64,
+    #[prost(string, tag = "2")]
+    pub(crate) reason: String,
+}
+
 /// Spans of one service.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct ResourceSpans {

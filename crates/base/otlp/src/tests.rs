@@ -12,22 +12,22 @@ use tracing_subscriber::Layer as _;
 use tracing_subscriber::layer::SubscriberExt as _;
 
 use crate::message::{AnyValue, ERROR, Export, INTERNAL, SERVER, Span, Value};
-use crate::{Exporter, Service, Spans};
+use crate::{ExportOptions, Exporter, Service, Spans, TraceSampler};
 
 const SERVICE: Service = Service { name: "undercroft", version: "1", instance: None };
 const SAMPLED: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 const NOT_SAMPLED: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00";
 
-fn traces(endpoint: crate::Endpoint, share: f64, runtime: Runtime) -> (Spans, Exporter) {
+fn traces(options: ExportOptions, runtime: Runtime) -> (Spans, Exporter) {
     let tls = TrustedRoots::empty().into_client().expect("TLS");
     let client = OutboundClient::unguarded(tls, ProxyRules::default(), runtime.clock.clone());
-    crate::traces(endpoint, client, share, runtime)
+    crate::traces(options, client, runtime)
 }
 
-async fn collector() -> (TcpListener, crate::Endpoint) {
+async fn collector() -> (TcpListener, ExportOptions) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address");
-    (listener, format!("http://{address}").parse().expect("an endpoint"))
+    (listener, ExportOptions::new(format!("http://{address}").parse().expect("an endpoint")))
 }
 
 /// Takes one batch.
@@ -68,8 +68,12 @@ fn request(traceparent: Option<&str>) {
 
 /// What `requests` told, when `share` of them is traced.
 async fn told(share: f64, requests: impl FnOnce()) -> Vec<Span> {
-    let (listener, endpoint) = collector().await;
-    let (spans, exporter) = traces(endpoint, share, Runtime::real());
+    sampled(TraceSampler { share, is_parent_based: true }, requests).await
+}
+
+async fn sampled(sampler: TraceSampler, requests: impl FnOnce()) -> Vec<Span> {
+    let (listener, options) = collector().await;
+    let (spans, exporter) = traces(ExportOptions { sampler, ..options }, Runtime::real());
     collect(spans, requests);
     let exporting = exporter.start(SERVICE);
     let mut exports = Vec::new();
@@ -151,10 +155,10 @@ async fn one_request_cannot_fill_everything() {
 
 #[tokio::test]
 async fn a_collector_that_is_away_or_silent_holds_nobody_up() {
-    let (silent, endpoint) = collector().await;
+    let (silent, options) = collector().await;
     let clock = std::sync::Arc::new(runtime::SimClock::default());
     let simulated = Runtime { clock: clock.clone(), ..Runtime::simulated(1) };
-    let (spans, exporter) = traces(endpoint, 1.0, simulated);
+    let (spans, exporter) = traces(options, simulated);
     collect(spans, || (0..5000).for_each(|_| request(None)));
     let lost = exporter.lost.clone();
     assert_eq!(lost.load(std::sync::atomic::Ordering::Relaxed), 3 * 5000 - 8192);
@@ -167,9 +171,82 @@ async fn a_collector_that_is_away_or_silent_holds_nobody_up() {
         tokio::task::yield_now().await;
     }
 
-    let (listener, endpoint) = collector().await;
+    let (listener, options) = collector().await;
     drop(listener);
-    let (spans, exporter): (Spans, Exporter) = traces(endpoint, 1.0, Runtime::real());
+    let (spans, exporter): (Spans, Exporter) = traces(options, Runtime::real());
     collect(spans, || request(None));
     exporter.start(SERVICE).finish().await;
+}
+
+#[tokio::test]
+async fn a_sampler_without_a_parent_overrules_the_caller() {
+    let count = async |share, traceparent| {
+        let sampler = TraceSampler { share, is_parent_based: false };
+        sampled(sampler, || request(Some(traceparent))).await.len()
+    };
+    assert_eq!(count(0.0, SAMPLED).await, 0);
+    assert_eq!(count(1.0, NOT_SAMPLED).await, 3);
+    // The last seven bytes of this trace's id begin with 0x48, which is 0.28 of their range.
+    assert_eq!(count(0.28, SAMPLED).await, 0);
+    assert_eq!(count(0.29, NOT_SAMPLED).await, 3);
+}
+
+/// An exporter with one full batch of requests and one more request, so that the first batch leaves at once.
+fn with_two_batches(options: ExportOptions) -> crate::Exporting {
+    let (spans, exporter) = traces(options, Runtime::real());
+    let bare = || drop(info_span!(target: SPANS, "request", otel.kind = "server"));
+    collect(spans, || (0..513).for_each(|_| bare()));
+    exporter.start(SERVICE)
+}
+
+/// Takes one request, answers with `status` or hangs up, and returns the request's head and body.
+async fn answer(listener: &TcpListener, status: Option<u16>) -> (String, Vec<u8>) {
+    let (mut stream, _) = listener.accept().await.expect("a connection");
+    let request = read(&mut stream).await;
+    if let Some(status) = status {
+        let rest = "retry-after: 0\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
+        let reply = format!("HTTP/1.1 {status} X\r\n{rest}");
+        stream.write_all(reply.as_bytes()).await.expect("answered");
+    }
+    request
+}
+
+#[tokio::test]
+async fn only_a_transient_failure_repeats_a_batch() {
+    let transient = [Some(429), Some(502), Some(503), Some(504), None];
+    for status in transient.into_iter().chain([Some(200), Some(400), Some(500)]) {
+        let (listener, options) = collector().await;
+        let _exporting = with_two_batches(options);
+        let (_, first) = answer(&listener, status).await;
+        let (_, second) = answer(&listener, Some(200)).await;
+        assert_eq!(first == second, transient.contains(&status), "{status:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_batch_has_five_attempts() {
+    let (listener, options) = collector().await;
+    let _exporting = with_two_batches(options);
+    let (_, first) = answer(&listener, Some(503)).await;
+    for attempt in 2..=6 {
+        assert_eq!(answer(&listener, Some(503)).await.1 == first, attempt <= 5, "{attempt}");
+    }
+}
+
+#[tokio::test]
+async fn headers_compression_and_attributes_reach_the_collector() {
+    let (listener, mut options) = collector().await;
+    options.headers.insert("x-key", http::HeaderValue::from_static("k"));
+    options.is_compressed = true;
+    options.resource.insert("service.name".to_owned(), "store".to_owned());
+    let _exporting = with_two_batches(options);
+    let (head, body) = answer(&listener, Some(200)).await;
+    assert!(head.contains("x-key: k\r\n") && head.contains("content-encoding: gzip\r\n"), "{head}");
+    let mut plain = Vec::new();
+    let mut decoder = flate2::read::GzDecoder::new(body.as_slice());
+    std::io::copy(&mut decoder, &mut plain).expect("gzip");
+    let mut export = Export::decode(plain.as_slice()).expect("OTLP");
+    let attributes = export.resources.remove(0).resource.expect("a resource").attributes;
+    let text = |key, text: &str| crate::message::Attribute::new(key, Value::Text(text.to_owned()));
+    assert_eq!(attributes, [text("service.name", "store"), text("service.version", "1")]);
 }

@@ -174,3 +174,23 @@ fn proxy_variables_count_only_when_turned_on() {
     spans.recv_timeout(std::time::Duration::from_secs(60)).expect("a span through the proxy");
     server.stop();
 }
+
+#[test]
+fn the_variables_of_opentelemetry_reach_the_exporter() {
+    let scratch = Scratch::new();
+    let (endpoint, spans) = collector();
+    let launch = Launch::one_drive(&scratch)
+        .env("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", &format!("{endpoint}/v1/traces"))
+        .env("OTEL_TRACES_SAMPLER", "always_on");
+    for (is_disabled, words) in
+        [(true, "OTEL_SDK_DISABLED is true"), (false, "requests are traced")]
+    {
+        let server = launch.clone().env("OTEL_SDK_DISABLED", &is_disabled.to_string()).start();
+        let server = server.unwrap_or_else(|refused| panic!("{}", refused.said));
+        server.await_log(words);
+        // This sampler overrules a caller that does not record its trace.
+        ask_in_a_trace(&server, "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00");
+        server.stop();
+        assert_eq!(spans.try_iter().next().is_none(), is_disabled);
+    }
+}
