@@ -133,7 +133,7 @@ impl AdminCall<'_> {
         let gate = &self.control().gate;
         gate.report_refusal(&self.principal, &self.context, &action, "*", RefusingRule::NoOperator)
             .await;
-        let message = "Only an operator may do this: `undercroft operator add` names one. With `--dialect minio`, root is one";
+        let message = "Only an operator may do this: `undercroft operator add --user NAME` names one. With `--dialect minio`, root is one";
         Err(AdminError::of_kind(ErrorKind::Denied, &message))
     }
 

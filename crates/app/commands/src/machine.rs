@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use clap::Args;
+use control::words::shell_word;
 use host::metadata::read_file;
 use host::node::{Reach, everything};
 use host::places::META_INSIDE;
@@ -17,6 +18,7 @@ use tenancy::Secret;
 use types::NodeId;
 
 use crate::places::{absolute, serve_places};
+use crate::running::{LocalServer, drive_in};
 
 /// Options that say which machine it is.
 #[derive(Clone, Debug, Args)]
@@ -175,6 +177,22 @@ impl MachineArgs {
         }
     }
 
+    /// Whether the options name a machine at all.
+    pub fn is_named(&self) -> bool {
+        !self.data.is_empty() || self.meta.is_some() || self.config.is_some()
+    }
+
+    /// Names the directories of a running `server`.
+    pub fn choose(&mut self, server: LocalServer) {
+        self.data = server.drives;
+        self.meta = Some(server.meta);
+    }
+
+    /// Replaces each volume of MinIO's dialect by the drive in it.
+    pub fn enter_volumes(&mut self) {
+        self.data = self.data.iter().map(|volume| drive_in(volume)).collect();
+    }
+
     /// The drives, as they were given.
     pub fn data(&self) -> &[PathBuf] {
         &self.data
@@ -191,16 +209,14 @@ impl MachineArgs {
 
     /// The same options again, for a person to type.
     pub fn as_given(&self) -> String {
-        let mut text: String =
-            self.data.iter().map(|dir| format!(" --data {}", dir.display())).collect();
+        let flag =
+            |name: &str, path: &Path| format!(" --{name} {}", shell_word(&path.to_string_lossy()));
+        let mut text: String = self.data.iter().map(|dir| flag("data", dir)).collect();
         if let (Some(config), Some(node)) = (&self.config, self.node) {
-            text += &format!(" --config {} --node {}", config.display(), node.get());
+            text += &format!("{} --node {}", flag("config", config), node.get());
         }
-        text + &self
-            .meta
-            .iter()
-            .map(|meta| format!(" --meta {}", meta.display()))
-            .collect::<String>()
+        text.extend(self.meta.iter().map(|meta| flag("meta", meta)));
+        text
     }
 }
 

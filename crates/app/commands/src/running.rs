@@ -8,12 +8,16 @@ use std::time::Duration;
 use anyhow::bail;
 use control::transport::client::is_listening;
 use control::transport::registry::{RunningServer, ServerRegistry};
+use control::words::shell_word;
 use host::cluster::on_thread;
 use host::places::META_INSIDE;
 use rustix::process::geteuid;
 use settings::refusal;
 
 use crate::places::{DEV_DIR, absolute};
+
+pub(crate) const HOW_TO_NAME: &str =
+    "name the store with --data, --meta, --dir or --config, or in the settings file";
 
 /// A directory that takes longer counts as hanging, and the next one is tried.
 const PROBE_PATIENCE: Duration = Duration::from_secs(3);
@@ -23,21 +27,66 @@ pub fn servers() -> Vec<RunningServer> {
     runtime_registry().map(|registry| registry.list()).unwrap_or_default()
 }
 
-/// The metadata directories of the registered servers, and of a `dev` that runs in the working directory.
-pub fn metadata_dirs() -> Vec<PathBuf> {
+/// A running server, as a command names it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LocalServer {
+    /// Its metadata directory.
+    pub meta: PathBuf,
+    /// Its drives, as far as they are known.
+    pub drives: Vec<PathBuf>,
+    /// The directory of `dev`.
+    pub dev_dir: Option<PathBuf>,
+}
+
+impl LocalServer {
+    /// The flag that chooses it, ready for a shell: the one with which it was started.
+    pub fn store_flag(&self) -> String {
+        let home = self.drives.iter().find(|drive| drive.join(META_INSIDE) == self.meta);
+        let (flag, path) = match (&self.dev_dir, home) {
+            (Some(dir), _) => ("--dir", dir),
+            (None, Some(drive)) => ("--data", drive),
+            (None, None) => ("--meta", &self.meta),
+        };
+        format!("{flag} {}", shell_word(&path.to_string_lossy()))
+    }
+}
+
+/// The registered servers, and a `dev` that runs in the working directory.
+pub fn local_servers() -> Vec<LocalServer> {
     // Another user's directory, as in /tmp, could lead a command to that user's socket.
     let is_own = |dir: &PathBuf| dir.metadata().is_ok_and(|dir| dir.uid() == geteuid().as_raw());
     let dev = Some(Path::new(DEV_DIR).join("meta")).filter(|dir| is_own(dir) && is_listening(dir));
     // Without a runtime directory, that `dev` wins over other servers.
     let servers = if dev.is_some() { servers() } else { registry().list() };
-    let mut dirs: Vec<_> = servers.into_iter().map(|server| server.meta).collect();
-    let dev = dev.and_then(|dev| dev.canonicalize().ok());
-    if dev.is_some() && !dirs.iter().any(|dir| dir.canonicalize().ok() == dev) {
-        dirs.extend(dev);
+    let local = |RunningServer { meta, drives, dev_dir, .. }| LocalServer { meta, drives, dev_dir };
+    let mut all = Vec::from_iter(servers.into_iter().map(local));
+    if let Some(meta) = dev.and_then(|dev| dev.canonicalize().ok())
+        && !all.iter().any(|server| server.meta.canonicalize().is_ok_and(|dir| dir == meta))
+    {
+        all.push(LocalServer {
+            meta,
+            drives: Vec::new(),
+            dev_dir: absolute(DEV_DIR.as_ref()).ok(),
+        });
     }
-    dirs.sort();
-    dirs.dedup();
-    dirs
+    all.sort_by(|a, b| a.meta.cmp(&b.meta));
+    all.dedup_by(|a, b| a.meta == b.meta);
+    all
+}
+
+/// The server that a command means if it names no store.
+///
+/// # Errors
+/// When no server runs, or several.
+pub fn only_server() -> anyhow::Result<LocalServer> {
+    let found = only(local_servers(), LocalServer::store_flag)?;
+    Ok(found.ok_or_else(|| refusal(format!("found no running server: {HOW_TO_NAME}")))?)
+}
+
+/// The drive that `--data` means. In MinIO's dialect, a drive lies in a folder of its volume.
+pub(crate) fn drive_in(volume: &Path) -> PathBuf {
+    let inner = volume.join(container::DRIVE_FOLDER);
+    if probe(&inner, Path::is_dir) { inner } else { volume.to_owned() }
 }
 
 /// A directory with a control socket of the server that uses `meta` or one of `drives`, even if their disks are dead.
@@ -50,7 +99,7 @@ pub fn socket_dir(meta: Option<&Path>, drives: &[PathBuf]) -> Option<PathBuf> {
 }
 
 /// Whether `test` holds for a path, whose disk may hang.
-pub(crate) fn probe(path: &Path, test: fn(&Path) -> bool) -> bool {
+fn probe(path: &Path, test: fn(&Path) -> bool) -> bool {
     let path = path.to_owned();
     let (sender, answer) = mpsc::channel();
     drop(on_thread("probe", move || sender.send(test(&path))));

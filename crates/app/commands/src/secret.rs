@@ -4,8 +4,10 @@ use std::path::PathBuf;
 
 use anyhow::Context as _;
 use clap::{Args, ValueEnum};
+use control::process::machine::ExportAccessKey;
 use host::home::{ADMIN_TOKEN, KEYS, MachineFiles};
 
+use crate::operator::CallArgs;
 use crate::store::{RequestScope, StoreArgs};
 use crate::{output, places, running};
 
@@ -27,6 +29,8 @@ enum SecretName {
     AdminToken,
     /// The file of access keys, including root's.
     Credentials,
+    /// Only the secret of the key that the running server's banner names.
+    AccessKey,
 }
 
 impl SecretArgs {
@@ -36,14 +40,19 @@ impl SecretArgs {
     /// When the machine has none, or the keyring does not open it.
     pub fn run(self) -> anyhow::Result<()> {
         let place = self.store.resolve_running(RequestScope::Machine)?;
+        let (name, setting) = match self.name {
+            SecretName::AdminToken => (ADMIN_TOKEN, "admin-token"),
+            SecretName::Credentials => (KEYS, "access-key-id or credentials"),
+            // That key may come from the server's environment, which no file has.
+            SecretName::AccessKey => {
+                let secret = CallArgs::ask_at(&place.meta, &ExportAccessKey)?;
+                return output::write(format!("{}\n", secret.0).as_bytes());
+            }
+        };
         let mut paths = places::home_paths(&place.mode, &place.meta)?;
         let server = running::server_of(&[place.meta]);
         paths.drives.extend(server.into_iter().flat_map(|server| server.drives));
         paths.keyring = self.keyring;
-        let (name, setting) = match self.name {
-            SecretName::AdminToken => (ADMIN_TOKEN, "admin-token"),
-            SecretName::Credentials => (KEYS, "access-key-id or credentials"),
-        };
         let text = MachineFiles::load(place.disk, paths)?.get(name).with_context(|| {
             format!("this store has no {name}: it never started, or has the setting {setting}")
         })?;

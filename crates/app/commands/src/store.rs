@@ -1,6 +1,6 @@
 //! The options that name a store to commands other than `serve` and `dev`.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::bail;
@@ -17,10 +17,7 @@ use types::NodeId;
 use crate::help::STORE_HEADING;
 use crate::machine::{Machine, machines_of};
 use crate::places::{absolute, serve_places};
-use crate::running;
-
-const HOW_TO_NAME: &str =
-    "name the store with --data, --meta, --dir or --config, or in the settings file";
+use crate::running::{self, HOW_TO_NAME};
 
 /// Options that say which store is meant.
 #[derive(Clone, Debug, Args)]
@@ -92,11 +89,7 @@ impl StoreArgs {
             let ids = machines.iter().filter_map(|machine| machine.id).collect();
             self.node = running::only(ids, |id: &NodeId| format!("--node {}", id.get()))?;
         } else if !self.is_named() {
-            let found = running::only(running::metadata_dirs(), |meta| {
-                format!("--meta {}", meta.display())
-            })?;
-            let none = || refusal(format!("found no running server: {HOW_TO_NAME}"));
-            self.meta = Some(found.ok_or_else(none)?);
+            self.meta = Some(running::only_server()?.meta);
         }
         self.resolve()
     }
@@ -137,13 +130,7 @@ impl StoreArgs {
                 (Mode::Dev { dir, nodes: Some(0) }, meta)
             }
             None => {
-                // In MinIO's dialect, a drive lies in a folder of its volume.
-                let drive = |path: &PathBuf| {
-                    Some(path.join(container::DRIVE_FOLDER))
-                        .filter(|it| running::probe(it, Path::is_dir))
-                        .unwrap_or(path.clone())
-                };
-                let data = self.data.iter().map(|path| absolute(&drive(path)));
+                let data = self.data.iter().map(|path| absolute(&running::drive_in(path)));
                 let data = data.collect::<anyhow::Result<Vec<_>>>()?;
                 let meta = match running::socket_dir(self.meta.as_deref(), &data) {
                     Some(meta) => meta,

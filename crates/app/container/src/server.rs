@@ -26,7 +26,7 @@ Examples:
 
 It also takes every option of `serve`. See docs/start/from-minio.md.";
 
-/// Run the server with MinIO's flags and variables.
+/// Run `serve` with MinIO's flags and variables instead of ours.
 #[derive(Debug, Args)]
 #[command(after_help = AFTER_HELP)]
 struct MinioArgs {

@@ -102,7 +102,7 @@ pub(crate) fn judge(
     is_dev: bool,
     stores: &StoreOptions,
 ) -> Vec<DoctorFinding> {
-    let has_data = answered(all).any(|(_, state)| state.cluster.is_some());
+    let has_data = has_data(all);
     let mut findings: Vec<_> = all.iter().map(|facts| judge_one(facts, has_data)).collect();
     findings.extend(mixed_clusters(all));
     findings.extend(shared_disks(all, is_dev));
@@ -129,6 +129,11 @@ pub(crate) fn judge(
         }));
     }
     findings
+}
+
+/// Whether any of the directories belongs to a cluster.
+pub(crate) fn has_data(all: &[DirectoryFacts]) -> bool {
+    answered(all).any(|(_, state)| state.cluster.is_some())
 }
 
 fn answered(all: &[DirectoryFacts]) -> impl Iterator<Item = (&Path, &DirectoryState)> {

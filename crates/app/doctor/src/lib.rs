@@ -18,9 +18,11 @@ mod ports;
 mod private_files;
 mod probe;
 mod report;
+mod running_setup;
 mod server;
 mod single_store;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -35,7 +37,14 @@ use shards::StoreOptions;
 
 pub use ports::ListenerPort;
 use probe::TimeLimit;
+use report::MachineFindings;
 pub use report::{DoctorFinding, DoctorReport, FindingLevel, FindingTopic};
+use server::ServerFacts;
+
+const STOPPED_GAP: &str =
+    "any drive or setting that this command does not name, because the server is stopped";
+const UNDESCRIBED_GAP: &str = "any drive or setting that this command does not name, because the server is older than \
+     0.5, does not answer, or sees other paths, as in a container";
 
 /// The parts of a server's configuration that the doctor examines.
 #[derive(Clone, Debug)]
@@ -58,8 +67,8 @@ pub struct MachineSetup {
     pub reach: Option<Reach>,
     /// The nodes that the configuration names.
     pub peers: Vec<NodeAddress>,
-    /// The file of access keys and the keyring.
-    pub key_files: Vec<PathBuf>,
+    /// The file of access keys.
+    pub credentials: PathBuf,
     /// The keyring's file.
     pub keyring: PathBuf,
     /// Whether the operator named that file, so that a start ignores the copies on the drives.
@@ -68,6 +77,10 @@ pub struct MachineSetup {
     pub wishes: Wishes,
     /// The operator's TLS certificates.
     pub certificates: Vec<PemFiles>,
+    /// Whether a database holds the metadata.
+    pub has_outside_metadata: bool,
+    /// The names of the settings that are no defaults. A running server supplies the others.
+    pub given: BTreeSet<String>,
 }
 
 /// Examines the machines that `resolve` returns, and waits at most `limit` for each answer.
@@ -82,9 +95,10 @@ pub async fn examine(
     let unresolved = match limit.blocking(resolve).await {
         Some(Ok(machines)) => {
             let local: Vec<_> = machines.iter().filter_map(|setup| setup.reach.as_ref()).collect();
-            let findings =
-                join_all(machines.iter().map(|setup| examine_machine(setup, &local, limit)));
-            return DoctorReport::new(findings.await.concat());
+            let findings = join_all(
+                machines.iter().map(|setup| examine_machine(setup.clone(), &local, limit)),
+            );
+            return DoctorReport::new(findings.await);
         }
         Some(Err(error)) => FindingTopic::Settings.error(error, "correct that, and run this again"),
         None => FindingTopic::Settings.error(
@@ -95,17 +109,29 @@ pub async fn examine(
     let directories = directories::gather(named, None, limit).await;
     let mut findings = directories::judge(&directories, false, &StoreOptions::default());
     findings.push(unresolved);
-    DoctorReport::new(findings)
+    DoctorReport::new(vec![findings.into()])
 }
 
 /// `local` has the addresses of all machines in the same process.
 async fn examine_machine(
-    setup: &MachineSetup,
+    mut setup: MachineSetup,
     local: &[&Reach],
     limit: TimeLimit,
-) -> Vec<DoctorFinding> {
-    let (server, node, drives) = tokio::join!(
+) -> MachineFindings {
+    let (server, described) = tokio::join!(
         server::gather(&setup.socket_dir, limit),
+        server::describe(&setup.socket_dir, limit),
+    );
+    if let Some(described) = &described {
+        let named = match &setup.mode {
+            Mode::Serve { data, .. } => data.as_slice(),
+            Mode::Dev { .. } => &[],
+        };
+        let drives = running_setup::all_drives(named, &described.drives, limit).await;
+        setup.complete(described, drives);
+    }
+    let setup = &setup;
+    let (node, drives) = tokio::join!(
         peers::recorded(setup.files.clone(), limit),
         directories::drives_of(&setup.mode, limit),
     );
@@ -128,7 +154,7 @@ async fn examine_machine(
     let mut findings = server::judge(&server);
     findings.extend(single_store::examine(&setup.meta, &server, limit).await);
     findings.extend(directories::judge(&directories, is_dev, &setup.stores));
-    if !is_dev && setup.wishes.url.is_none() {
+    if !is_dev && !setup.has_outside_metadata {
         findings.extend(hard_disks::judge(&media, server.replicas()));
     }
     findings.extend(private_files::judge(&private_files));
@@ -142,5 +168,19 @@ async fn examine_machine(
     findings.extend(node.damage);
     findings.extend(peers.iter().map(peers::judge));
     findings.extend(certificates.iter().map(|facts| certificates::judge(facts, clock.now)));
-    findings
+    // The directory of `dev` has all its drives, and a new store has only those that the command names.
+    let may_have_more = !is_dev && directories::has_data(&directories);
+    let of_server = match server {
+        _ if described.is_some() => None,
+        ServerFacts::Stopped => may_have_more.then_some(STOPPED_GAP),
+        ServerFacts::Unknown(_) | ServerFacts::Running { .. } => Some(UNDESCRIBED_GAP),
+    };
+    let gaps = [
+        of_server,
+        keyring.is_none().then_some("the keyring, because a disk does not answer"),
+        limits.is_none().then_some("the limits of files and memory, which were not read in time"),
+        (!peers.is_empty()).then_some("the other machines; run `undercroft doctor` on each"),
+    ];
+    let not_examined = gaps.into_iter().flatten().map(str::to_owned).collect();
+    MachineFindings { findings, not_examined }
 }

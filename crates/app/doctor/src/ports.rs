@@ -17,10 +17,10 @@ use crate::report::FindingTopic::Ports;
 use crate::server::ServerFacts;
 
 /// An address at which the server is to listen.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct ListenerPort {
     /// The flag that sets it.
-    pub flag: &'static str,
+    pub flag: String,
     /// The address.
     pub address: SocketAddr,
     /// Whether a start fails without it.
@@ -58,12 +58,13 @@ pub(crate) async fn gather(
     let is_gateway = reach.is_none_or(|reach| reach.roles.contains(&Role::Gateway));
     let ports = ports.iter().filter(|port| is_gateway || !port.is_for_clients);
     let for_nodes = reach.map(|reach| {
-        let (flag, address) = ("--node-url", reach.listen());
+        let flag = "--node-url".to_owned();
+        let address = reach.listen();
         let port = ListenerPort { flag, address, is_required: true, is_for_clients: false };
         (port, reach.url.transport == Transport::Quic)
     });
-    let all = ports.map(|port| (*port, false)).chain(for_nodes);
-    all.map(|(port, is_udp)| PortFacts { port, state: state(port.address, is_udp, held.as_ref()) })
+    let all = ports.map(|port| (port.clone(), false)).chain(for_nodes);
+    all.map(|(port, is_udp)| PortFacts { state: state(port.address, is_udp, held.as_ref()), port })
         .collect()
 }
 
@@ -108,7 +109,7 @@ fn ports_of(process: u32) -> io::Result<BTreeSet<u16>> {
 }
 
 pub(crate) fn judge(PortFacts { port, state }: &PortFacts) -> DoctorFinding {
-    let ListenerPort { flag, address, is_required, .. } = *port;
+    let ListenerPort { flag, address, is_required, .. } = port;
     let name = format!("{address} ({flag})");
     let find = format!("`ss -ltunp 'sport = {}'` names the process", address.port());
     let (problem, advice) = match state {
@@ -184,8 +185,12 @@ mod tests {
             ),
         ] {
             let address = ([127, 0, 0, 1], 80).into();
-            let port =
-                ListenerPort { flag: "--s3-listen", address, is_required, is_for_clients: true };
+            let port = ListenerPort {
+                flag: "--s3-listen".into(),
+                address,
+                is_required,
+                is_for_clients: true,
+            };
             judge(&PortFacts { port, state }).assert_is(level, words);
         }
     }

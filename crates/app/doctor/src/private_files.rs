@@ -45,7 +45,8 @@ pub(crate) async fn gather(
         [home::ADMIN_TOKEN, home::CERTIFICATE, "tls/ca-key.pem", "tls/self-signed-key.pem"]
             .map(|name| setup.meta.join(name));
     let own = in_meta.into_iter().chain(drives.iter().flat_map(copies));
-    let all = (setup.key_files.iter().map(|path| (path.clone(), SecretKind::Checked)))
+    let all = ([&setup.credentials, &setup.keyring].into_iter())
+        .map(|path| (path.clone(), SecretKind::Checked))
         .chain(own.map(|path| (path, SecretKind::Own)))
         .chain(setup.certificates.iter().map(|files| (files.key.clone(), SecretKind::Shared)));
     let found = join_all(all.map(|(path, kind)| limit.blocking(move || inspect(path, kind))));

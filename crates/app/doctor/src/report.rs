@@ -103,23 +103,45 @@ pub struct DoctorReport {
     pub level: FindingLevel,
     /// The findings, by topic.
     pub findings: Vec<DoctorFinding>,
+    /// What the checks did not cover, each with the reason or the remedy.
+    pub not_examined: Vec<String>,
+}
+
+/// The result of examining one machine.
+pub(crate) struct MachineFindings {
+    pub(crate) findings: Vec<DoctorFinding>,
+    pub(crate) not_examined: Vec<String>,
+}
+
+impl From<Vec<DoctorFinding>> for MachineFindings {
+    fn from(findings: Vec<DoctorFinding>) -> Self {
+        Self { findings, not_examined: Vec::new() }
+    }
+}
+
+fn push_new<T: PartialEq>(list: &mut Vec<T>, more: Vec<T>) {
+    for item in more {
+        if !list.contains(&item) {
+            list.push(item);
+        }
+    }
 }
 
 impl DoctorReport {
     /// Drops repetitions: directories may share a file system, and machines a process.
-    pub(crate) fn new(all: Vec<DoctorFinding>) -> Self {
-        let mut findings = Vec::with_capacity(all.len());
-        for finding in all {
-            if !findings.contains(&finding) {
-                findings.push(finding);
-            }
+    pub(crate) fn new(machines: Vec<MachineFindings>) -> Self {
+        let mut findings = Vec::new();
+        let mut not_examined = Vec::new();
+        for machine in machines {
+            push_new(&mut findings, machine.findings);
+            push_new(&mut not_examined, machine.not_examined);
         }
         findings.sort_by_key(|finding| finding.topic);
         let level = findings.iter().map(|finding| finding.level).max().unwrap_or(FindingLevel::Ok);
-        Self { level, findings }
+        Self { level, findings, not_examined }
     }
 
-    /// 0 when nothing is wrong, 1 with errors, and 3 with warnings alone. 2 stands for a wrong command line.
+    /// 0 without a fault, 1 with errors, and 3 with warnings alone. 2 stands for a wrong command line.
     pub fn exit_code(&self) -> u8 {
         match self.level {
             FindingLevel::Ok | FindingLevel::Note => 0,
@@ -141,10 +163,13 @@ impl fmt::Display for DoctorReport {
             writeln!(out, "{level:8} {:9} {message}", format!("{topic:?}").to_lowercase())?;
             advice.iter().try_for_each(|advice| writeln!(out, "{:18} -> {advice}", ""))?;
         }
+        writeln!(out)?;
+        self.not_examined.iter().try_for_each(|gap| writeln!(out, "Not examined: {gap}."))?;
         let count = |level| self.findings.iter().filter(|finding| finding.level == level).count();
         match (count(FindingLevel::Error), count(FindingLevel::Warning)) {
-            (0, 0) => writeln!(out, "\nNothing is wrong."),
-            (errors, warnings) => writeln!(out, "\nErrors: {errors}. Warnings: {warnings}."),
+            (0, 0) if self.not_examined.is_empty() => writeln!(out, "Nothing is wrong."),
+            (0, 0) => writeln!(out, "The checks that ran found no fault."),
+            (errors, warnings) => writeln!(out, "Errors: {errors}. Warnings: {warnings}."),
         }
     }
 }
@@ -168,20 +193,30 @@ mod tests {
     fn the_heaviest_finding_decides_the_exit_code() {
         let all =
             [Disks.ok("a"), Clock.note("b", "x"), Clock.warning("c", "x"), Disks.error("d", "x")];
-        let codes =
-            [0, 1, 2, 3, 4].map(|count| DoctorReport::new(all[..count].to_vec()).exit_code());
+        let codes = [0, 1, 2, 3, 4]
+            .map(|count| DoctorReport::new(vec![all[..count].to_vec().into()]).exit_code());
         assert_eq!(codes, [0, 0, 0, 3, 1]);
     }
 
     #[test]
     fn the_text_has_each_finding_once_with_its_advice() {
         let report = DoctorReport::new(vec![
-            Clock.error("late", "set it"),
-            Disks.ok("fine"),
-            Disks.ok("fine"),
+            vec![Clock.error("late", "set it"), Disks.ok("fine")].into(),
+            vec![Disks.ok("fine")].into(),
         ]);
         let lines =
             ["ok       disks     fine", "ERROR    clock     late", "                   -> set it"];
         assert_eq!(report.to_string(), lines.join("\n") + "\n\nErrors: 1. Warnings: 0.\n");
+    }
+
+    #[test]
+    fn only_a_whole_examination_says_that_nothing_is_wrong() {
+        let text = |not_examined| {
+            let machine = MachineFindings { findings: Vec::new(), not_examined };
+            DoctorReport::new(vec![machine]).to_string()
+        };
+        assert_eq!(text(Vec::new()), "\nNothing is wrong.\n");
+        let partial = "\nNot examined: a drive.\nThe checks that ran found no fault.\n";
+        assert_eq!(text(vec!["a drive".to_owned()]), partial);
     }
 }

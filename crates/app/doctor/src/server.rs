@@ -1,11 +1,14 @@
 //! The running server: its process, and the problems that it reports.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use control::health::{HealthSummary, MetadataHealth, Status};
+use control::process::machine::{DescribeMachine, MachineDescription};
 use control::status::GetStatus;
 use control::topology::nodes::ListedNode;
 use control::transport::client;
+use futures::future::join_all;
+use host::places::META_INSIDE;
 
 use crate::hard_disks::ReplicaFacts;
 use crate::probe::TimeLimit;
@@ -48,16 +51,40 @@ impl ServerFacts {
     }
 }
 
-/// Connecting looks up a path, which may hang, so the client gets a thread and a runtime of its own.
 pub(crate) async fn gather(meta: &Path, limit: TimeLimit) -> ServerFacts {
     let meta = meta.to_owned();
-    let asked = TimeLimit(limit.0 + limit.0 / 4).blocking(move || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(|error| error.to_string())?;
-        runtime.block_on(ask(&meta, limit))
-    });
-    let facts = asked.await.unwrap_or_else(|| Err("the metadata directory hangs".to_owned()));
+    let patience = TimeLimit(limit.0 + limit.0 / 4);
+    let facts = on_own_runtime(patience, async move { ask(&meta, limit).await }).await;
+    let facts = facts.unwrap_or_else(|| Err("the metadata directory hangs".to_owned()));
     facts.unwrap_or_else(ServerFacts::Unknown)
+}
+
+/// The setup of the server with a control socket in `socket_dir`. `None` if it does not answer, if its release has no
+/// such request, or if its paths mean other directories here, as outside its container.
+pub(crate) async fn describe(socket_dir: &Path, limit: TimeLimit) -> Option<MachineDescription> {
+    let dir = socket_dir.to_owned();
+    let ask = async move { client::call(&dir, &DescribeMachine, &|_| {}).await.ok()? };
+    let machine = on_own_runtime(limit, ask).await??;
+    let process_at = |dir: PathBuf| async move {
+        let ask = async move { Some(client::server_credentials(&dir).await.ok()??.pid()) };
+        on_own_runtime(limit, ask).await?
+    };
+    let process = process_at(socket_dir.to_owned()).await?;
+    let in_drives = machine.drives.iter().map(|drive| drive.join(META_INSIDE));
+    let found = join_all(in_drives.chain([machine.meta.clone()]).map(process_at)).await;
+    found.contains(&Some(process)).then_some(machine)
+}
+
+/// Connecting looks up a path, which may hang, so the client gets a thread and a runtime of its own.
+async fn on_own_runtime<T: Send + 'static>(
+    limit: TimeLimit,
+    work: impl Future<Output = T> + Send + 'static,
+) -> Option<T> {
+    let run = move || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        Some(runtime.ok()?.block_on(work))
+    };
+    limit.blocking(run).await?
 }
 
 async fn ask(meta: &Path, limit: TimeLimit) -> Result<ServerFacts, String> {

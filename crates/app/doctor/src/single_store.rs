@@ -20,7 +20,7 @@ pub(crate) async fn examine(
     matches!(marker.engine, Engine::Single { .. }).then(|| {
         Server.warning(
             format!("metadata has one replica, in {}: if it is lost, so is every object", meta.display()),
-            "back it up with `undercroft meta backup`; from three drives on, it has replicas by default",
+            "back it up with `undercroft meta backup FILE`; from three drives on, it has replicas by default",
         )
     })
 }

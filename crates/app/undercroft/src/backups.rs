@@ -26,8 +26,8 @@ const KEEP_ON_DRIVES: usize = 2;
 pub(crate) struct BackupArgs {
     /// Keep two metadata backups on this machine's drives.
     ///
-    /// They are encrypted, and keep no deleted objects. [default: true for a store that release 0.4 or later created,
-    /// unless --backup-dir is set]
+    /// They are encrypted, and keep no deleted objects. [default: true with `serve` for a store that release 0.4 or later
+    /// created, unless --backup-dir is set]
     #[arg(
         long,
         value_name = "BOOL",

@@ -1,18 +1,22 @@
 //! What a person sees at the start. The lines `S3 endpoint`, `Tables endpoint`, `Admin endpoint` and `Console` are stable:
-//! programs read them.
+//! programs read them. Each command works when it is pasted into a shell in any directory.
+
+mod caller;
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use console::PublicUrl;
-use control::words::{counted, drive_tolerance};
+use control::words::{counted, drive_tolerance, shell_word};
 use host::secrets::KeyOrigin;
 use tenancy::AccessKey;
 use types::AccessKeyId;
 
 use crate::tls::TlsSummary;
+
+pub(crate) use caller::LocalCaller;
 
 /// What the banner tells.
 pub(crate) struct Banner<'a> {
@@ -44,8 +48,12 @@ pub(crate) struct Banner<'a> {
     pub(crate) metadata_warning: Option<String>,
     /// Drives that may be lost before metadata is; `None` when drives do not matter to it.
     pub(crate) metadata_bears: Option<usize>,
-    /// The file of keys, or the command that prints it.
-    pub(crate) credentials: String,
+    /// The file of keys, if the operator has named one.
+    pub(crate) own_credentials: Option<&'a PathBuf>,
+    /// Whether root sees the console's Cluster section without a further step.
+    pub(crate) is_root_operator: bool,
+    /// The form of the commands for this server.
+    pub(crate) caller: LocalCaller,
     /// The key to start with.
     pub(crate) key: &'a AccessKey,
     /// The configured keys that have no effect, because the cluster was added as a standby.
@@ -92,7 +100,13 @@ impl Banner<'_> {
         }
         match &self.tables {
             Ok(tables) => {
-                writeln!(out, "Tables endpoint: {}  (DynamoDB, and GET /)", self.url(*tables))?
+                let purpose = match self.is_one_address {
+                    Some(true) => {
+                        "the documents endpoint; DynamoDB clients need only the address above"
+                    }
+                    Some(false) | None => "the documents endpoint, and DynamoDB",
+                };
+                writeln!(out, "Tables endpoint: {}  ({purpose})", self.url(*tables))?
             }
             Err(why) => writeln!(out, "Tables endpoint: none: {why}")?,
         }
@@ -101,6 +115,10 @@ impl Banner<'_> {
             let url = self.url(console);
             let key = if self.is_key_ignored() { "an access key" } else { "the access key below" };
             writeln!(out, "Console:         {url}  ({public}sign in with {key})")?;
+            if !self.is_root_operator && !self.is_key_ignored() {
+                let add = self.caller.command("operator add --root");
+                writeln!(out, "                 Root sees its Cluster section after `{add}`")?;
+            }
         }
         // Programs take this line for the last of the endpoints.
         writeln!(out, "Admin endpoint:  {admin}  (GET /health, GET /metrics)")?;
@@ -126,9 +144,9 @@ impl Banner<'_> {
             "Keyring:         {} (keep a copy: all data needs it)",
             self.keyring.display()
         )?;
-        if let Some(s3) = s3.filter(|_| !self.is_key_ignored()) {
-            writeln!(out, "\nTry:\n")?;
-            self.write_commands(out, &s3)?;
+        if let Some(s3) = self.s3.filter(|_| !self.is_key_ignored()) {
+            writeln!(out, "\nTry{}:\n", self.place_of_commands())?;
+            self.write_commands(out, s3)?;
         }
         writeln!(out)?;
         for id in &self.ignored_keys {
@@ -145,24 +163,30 @@ impl Banner<'_> {
         self.ignored_keys.contains(&self.key.id)
     }
 
-    fn apis_at_s3_address(&self) -> &'static str {
+    fn apis_at_s3_address(&self) -> String {
         match self.is_one_address {
-            Some(true) => "DynamoDB, SQS, IAM and STS",
-            Some(false) => "SQS, IAM and STS  (`undercroft one-address on` adds DynamoDB)",
-            None => "SQS, IAM and STS",
+            Some(true) => "DynamoDB, SQS, IAM and STS".to_owned(),
+            Some(false) => {
+                format!(
+                    "SQS, IAM and STS  (`{}` adds DynamoDB)",
+                    self.caller.command("one-address on")
+                )
+            }
+            None => "SQS, IAM and STS".to_owned(),
         }
     }
 
     fn write_warnings(&self, out: &mut String) -> std::fmt::Result {
+        let status = self.caller.command("status");
         if self.has_others {
-            let note = "`undercroft status` shows the health of the cluster, and how many failures it tolerates.";
-            writeln!(out, "NOTE: {note}")?;
+            let shows = "shows the health of the cluster, and how many failures it tolerates.";
+            writeln!(out, "NOTE: `{status}` {shows}")?;
             return self.notes.iter().try_for_each(|note| writeln!(out, "NOTE: {note}"));
         }
         if self.is_keyring_missing {
             writeln!(
                 out,
-                "WARNING: the keyring {} is missing, stale or unreadable; `undercroft status` says which.\n\
+                "WARNING: the keyring {} is missing, stale or unreadable; `{status}` says which.\n\
                  Objects and tables cannot be read or written until a current copy is there.",
                 self.keyring.display()
             )?;
@@ -192,15 +216,16 @@ impl Banner<'_> {
         self.notes.iter().try_for_each(|note| writeln!(out, "NOTE: {note}"))
     }
 
-    /// A URL that a client on this machine can use: listening on every address includes loopback.
     fn url(&self, address: SocketAddr) -> String {
-        let ip = match address.ip() {
-            IpAddr::V4(ip) if ip.is_unspecified() => IpAddr::V4(Ipv4Addr::LOCALHOST),
-            IpAddr::V6(ip) if ip.is_unspecified() => IpAddr::V6(Ipv6Addr::LOCALHOST),
-            ip => ip,
-        };
         let scheme = if self.tls.is_some() { "https" } else { "http" };
-        format!("{scheme}://{}", SocketAddr::new(ip, address.port()))
+        format!("{scheme}://{}", reachable(address))
+    }
+
+    /// As [`Self::url`], for a shell command whose client verifies the certificate.
+    fn client_url(&self, address: SocketAddr) -> String {
+        let name = self.tls.and_then(|tls| certified_name(&tls.hosts, reachable(address).ip()));
+        let by_name = name.map(|name| format!("https://{name}:{}", address.port()));
+        shell_word(&by_name.unwrap_or_else(|| self.url(address)))
     }
 
     /// Drives that may still be lost now.
@@ -213,7 +238,7 @@ impl Banner<'_> {
             return "counted over all machines".to_owned();
         }
         match (self.left(), self.missing + self.refilled) {
-            (None, _) => "`undercroft status` shows the fault tolerance".to_owned(),
+            (None, _) => format!("`{}` shows the fault tolerance", self.caller.command("status")),
             (Some(0), 0) if self.data_bears > Some(0) => {
                 "does not tolerate the failure of the drive with the metadata".to_owned()
             }
@@ -221,46 +246,78 @@ impl Banner<'_> {
         }
     }
 
+    /// Names no file of the server's own, which may be sealed, or in an image without a shell.
     fn credentials_line(&self) -> String {
-        let file = &self.credentials;
+        let id = &self.key.id;
+        let place = match self.own_credentials {
+            Some(file) => format!("it is in {}", file.display()),
+            None => format!("`{}` prints it", self.caller.command("secret credentials")),
+        };
         match self.origin {
-            _ if self.is_key_ignored() => "the keys in `undercroft key list`".to_owned(),
-            KeyOrigin::Environment => format!("{} from the settings", self.key.id),
-            KeyOrigin::File => file.to_string(),
-            KeyOrigin::Generated => format!("{file} (made just now)"),
+            _ if self.is_key_ignored() => {
+                format!("the keys in `{}`", self.caller.command("key list"))
+            }
+            KeyOrigin::Environment => format!("{id} from the settings"),
+            KeyOrigin::File => format!("{id}; {place}"),
+            KeyOrigin::Generated => format!("{id}, made just now; {place}"),
         }
     }
 
-    fn write_commands(&self, out: &mut String, s3: &str) -> std::fmt::Result {
-        if self.show_secret {
-            writeln!(out, "  export AWS_ACCESS_KEY_ID={}", self.key.id)?;
-            writeln!(out, "  export AWS_SECRET_ACCESS_KEY={}", self.key.secret.expose())?;
-        } else {
-            let place = match self.origin {
-                KeyOrigin::Environment => "as in the settings".to_owned(),
-                KeyOrigin::File | KeyOrigin::Generated => {
-                    format!("from {}", self.credentials)
-                }
-            };
-            writeln!(out, "  export AWS_ACCESS_KEY_ID={}", self.key.id)?;
-            writeln!(out, "  export AWS_SECRET_ACCESS_KEY=…  # {place}")?;
+    /// Only the server's user on its machine can fetch the secret.
+    fn place_of_commands(&self) -> &'static str {
+        match (self.show_secret, self.caller.is_in_container) {
+            (true, _) => "",
+            (false, true) => {
+                " (outside this container, put `docker exec NAME` or the like before `undercroft`)"
+            }
+            (false, false) => " (on this machine, as the server's user)",
         }
-        writeln!(out, "  export AWS_ENDPOINT_URL={s3}")?;
+    }
+
+    fn write_commands(&self, out: &mut String, s3: SocketAddr) -> std::fmt::Result {
+        let secret = match self.show_secret {
+            true => shell_word(self.key.secret.expose()),
+            false => format!("$({})", self.caller.command("secret access-key")),
+        };
+        writeln!(out, "  export AWS_ACCESS_KEY_ID={}", shell_word(self.key.id.as_str()))?;
+        writeln!(out, "  export AWS_SECRET_ACCESS_KEY={secret}")?;
+        writeln!(out, "  export AWS_ENDPOINT_URL={}", self.client_url(s3))?;
         // Version 1 of the AWS CLI and boto3 read only the second variable, and most SDKs only the first.
-        writeln!(out, "  export AWS_REGION={0} AWS_DEFAULT_REGION={0}", self.region)?;
+        writeln!(out, "  export AWS_REGION={0} AWS_DEFAULT_REGION={0}", shell_word(self.region))?;
         if let Some(file) = self.tls.and_then(|tls| tls.ca_bundle.as_ref()) {
-            writeln!(out, "  export AWS_CA_BUNDLE={}", file.display())?;
+            writeln!(out, "  export AWS_CA_BUNDLE={}", shell_word(&file.to_string_lossy()))?;
         }
         writeln!(out, "  aws s3 mb s3://first-bucket")?;
-        writeln!(out, "  aws s3 cp README.md s3://first-bucket/")?;
+        writeln!(out, "  echo hello | aws s3 cp - s3://first-bucket/hello.txt")?;
         writeln!(out, "  aws s3 ls s3://first-bucket/")?;
         if self.is_one_address == Some(true) {
             writeln!(out, "  aws dynamodb list-tables")?;
         } else if let Ok(tables) = &self.tables {
-            writeln!(out, "  aws dynamodb list-tables --endpoint-url {}", self.url(*tables))?;
+            writeln!(
+                out,
+                "  aws dynamodb list-tables --endpoint-url {}",
+                self.client_url(*tables)
+            )?;
         }
         Ok(())
     }
+}
+
+/// The address that a client on this machine can use: listening on every address includes loopback.
+fn reachable(address: SocketAddr) -> SocketAddr {
+    let ip = match address.ip() {
+        IpAddr::V4(ip) if ip.is_unspecified() => IpAddr::V4(Ipv4Addr::LOCALHOST),
+        IpAddr::V6(ip) if ip.is_unspecified() => IpAddr::V6(Ipv6Addr::LOCALHOST),
+        ip => ip,
+    };
+    SocketAddr::new(ip, address.port())
+}
+
+/// The first DNS name among a certificate's `hosts`, unless they have `ip`.
+fn certified_name(hosts: &[String], ip: IpAddr) -> Option<&str> {
+    let is_name = |host: &&str| !host.contains('*') && host.parse::<IpAddr>().is_err();
+    let has_ip = hosts.iter().any(|host| host.parse() == Ok(ip));
+    hosts.iter().map(String::as_str).find(is_name).filter(|_| !has_ip)
 }
 
 fn plural(count: usize) -> &'static str {
@@ -305,7 +362,13 @@ mod tests {
             metadata: "5 replicas".to_owned(),
             metadata_warning: (parity == 0).then(|| "one store".to_owned()),
             metadata_bears: Some(parity.saturating_sub(missing)),
-            credentials: "credentials.json".to_owned(),
+            own_credentials: None,
+            is_root_operator: show_secret,
+            caller: LocalCaller {
+                program: "undercroft".to_owned(),
+                store_flag: "--data /a".to_owned(),
+                is_in_container: true,
+            },
             key: &key,
             ignored_keys: BTreeSet::new(),
             origin,
@@ -346,6 +409,29 @@ mod tests {
         for origin in [KeyOrigin::File, KeyOrigin::Environment] {
             assert!(!text(false, origin, 0, 2).contains("the-secret-itself"));
         }
+    }
+
+    #[test]
+    fn a_server_in_a_container_names_commands_and_no_file_of_keys() {
+        let text = text(false, KeyOrigin::Generated, 0, 2);
+        for words in [
+            "`undercroft secret credentials --data /a`",
+            "AWS_SECRET_ACCESS_KEY=$(undercroft secret access-key --data /a)\n",
+            "`undercroft operator add --root --data /a`",
+            "docker exec",
+        ] {
+            assert!(text.contains(words), "{words} in:\n{text}");
+        }
+        assert!(!text.contains("credentials.json"), "{text}");
+    }
+
+    #[test]
+    fn the_commands_use_a_host_that_the_certificate_has() {
+        let hosts = |names: &[&str]| Vec::from_iter(names.iter().map(|name| (*name).to_owned()));
+        let ip = IpAddr::V4(Ipv4Addr::LOCALHOST);
+        assert_eq!(certified_name(&hosts(&["localhost", "127.0.0.1"]), ip), None);
+        let public = hosts(&["*.s3.example.com", "10.0.0.1", "s3.example.com"]);
+        assert_eq!(certified_name(&public, ip), Some("s3.example.com"));
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! The subcommands and their help. Each command's flags are in the module that uses them.
 
+mod hints;
+
 use clap::builder::Resettable;
 use clap::{CommandFactory as _, Parser, Subcommand};
 use commands::check::CheckArgs;
@@ -13,6 +15,8 @@ use crate::bench_tables::BenchTablesArgs;
 use crate::config::{ConfigCommand, DevArgs, InitArgs, ServeArgs, ServerArgs};
 use crate::examine::DoctorArgs;
 use crate::health::HealthArgs;
+
+pub(crate) use hints::with_hint;
 
 /// Store S3 objects and DynamoDB tables on your own drives.
 #[derive(Debug, Parser)]
@@ -35,8 +39,14 @@ Examples:
   undercroft user create alice --policy readwrite
   undercroft key create --user alice
 
+Easily confused:
+  `serve` and `server` run the same server. `server` takes MinIO's flags and variables.
+  `access` reports on reads. For permissions, see `user` and `policy`.
+  `key` manages the access keys of clients, and also saves the keyring that encrypts all data.
+
 With fewer than three drives the metadata has one replica, and losing it loses every object.
-A new store keeps daily backups on its drives; --backup-to also sends them to S3.
+`serve` keeps daily backups on a new store's drives, and --backup-to sends them to S3.
+`dev` keeps no backups by default.
 
 Use `undercroft COMMAND -h` for a summary, or --help for details. --version prints the version.
 The manual starts at docs/README.md; packages install it under /usr/share/doc/undercroft.";
@@ -48,7 +58,7 @@ pub(crate) enum Command {
     ///
     /// One process runs the whole cluster, and keeps its data in one directory.
     Dev(DevArgs),
-    /// Run the server on this machine's drives.
+    /// Run the server on your own drives, each named by --data.
     ///
     /// The first start creates a cluster, unless you use --config or --join. With fewer than three drives the metadata
     /// has one replica, and losing it loses every object that no backup names: set --backup-dir or --backup-to.
@@ -92,7 +102,7 @@ pub(crate) enum Command {
     Mirror(commands::mirror::MirrorArgs),
     /// Diagnose disks, limits, clock, ports and peers.
     ///
-    /// Reports each problem with its remedy. Takes the options of `serve`.
+    /// Reports each problem with its remedy, and what it has not examined. Takes the options of `serve`.
     Doctor(DoctorArgs),
     /// Verify every file and record of a stopped store.
     ///
@@ -109,7 +119,7 @@ pub(crate) enum Command {
     Recover(commands::recover::RecoverArgs),
     /// Print the admin token or the root access key.
     ///
-    /// The server may be running or stopped.
+    /// Only `access-key` needs a running server.
     Secret(SecretArgs),
     /// Benchmark any S3 or DynamoDB endpoint.
     #[command(subcommand)]
@@ -157,5 +167,7 @@ pub(crate) enum BenchCommand {
     Tables(BenchTablesArgs),
 }
 
+#[cfg(test)]
+mod advice_tests;
 #[cfg(test)]
 mod tests;

@@ -1,12 +1,15 @@
 //! `undercroft doctor`: its flags and its exit codes. The checks are in the crate `doctor`.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
+use clap::builder::Resettable;
 use doctor::{ListenerPort, MachineSetup};
 use net::NodeAddress;
+use settings::{ResolvedSettings, ValueOrigin};
 
 use crate::config::{DevArgs, ServeArgs, ServerConfig};
 use crate::output::{self, WithText};
@@ -14,16 +17,16 @@ use crate::{process, web_console};
 
 const EXIT_CODES: &str = "\
 Exit codes:
-  0  nothing is wrong
+  0  the checks found no fault
   1  errors: the server cannot start, refuses work or may lose data
   2  the command line is wrong
   3  warnings only
 
-The server may be running or stopped. Nothing is changed on its drives.";
+It changes nothing. A running server supplies its drives and settings; otherwise name them.";
 
 /// `doctor`: the options of `serve` or `dev`.
 #[derive(Debug, Args)]
-#[command(after_help = EXIT_CODES, mut_arg("data", |data| data.required_unless_present("dir")))]
+#[command(after_help = EXIT_CODES, mut_arg("data", |data| data.required_unless_present(Resettable::Reset)))]
 pub(crate) struct DoctorArgs {
     /// Print JSON.
     #[arg(long)]
@@ -45,35 +48,49 @@ impl DoctorArgs {
     /// Examines the machine, prints the report and returns one of [`EXIT_CODES`].
     ///
     /// # Errors
-    /// When the report cannot be printed.
-    pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
-        let (as_json, limit, named) = (self.json, self.timeout, self.serve.machine.data().to_vec());
-        let resolve = move || self.machines().map_err(|error| format!("{error:#}"));
+    /// When the options name no store and not exactly one server runs, or the report cannot be printed.
+    pub(crate) fn run(mut self, resolved: &ResolvedSettings) -> anyhow::Result<ExitCode> {
+        if self.dir.is_none() && !self.serve.machine.is_named() {
+            let server = commands::running::only_server()?;
+            self.dir.clone_from(&server.dev_dir);
+            self.serve.machine.choose(server);
+        }
+        let as_json = self.json;
+        let limit = self.timeout;
+        let named = self.serve.machine.data().to_vec();
+        let given = resolved.values.iter().filter(|value| value.origin != ValueOrigin::Default);
+        let given = BTreeSet::from_iter(given.map(|value| value.name.clone()));
+        let resolve = move || self.machines(&given).map_err(|error| format!("{error:#}"));
         let report = process::single_thread()?.block_on(doctor::examine(resolve, named, limit));
         output::print(&WithText { reply: &report, text: report.to_string() }, as_json)?;
         Ok(report.exit_code().into())
     }
 
-    fn machines(self) -> anyhow::Result<Vec<MachineSetup>> {
+    fn machines(mut self, given: &BTreeSet<String>) -> anyhow::Result<Vec<MachineSetup>> {
         if let Some(dir) = self.dir {
             let dev =
                 DevArgs { dir, nodes: self.nodes, lifecycle_day: None, server: self.serve.server };
-            return Ok(vec![setup(ServerConfig::dev(dev)?, Vec::new())?]);
+            return Ok(vec![setup(ServerConfig::dev(dev)?, Vec::new(), given)?]);
         }
+        self.serve.machine.enter_volumes();
         let peers = [self.serve.machine.node_urls()?, self.serve.join.clone()].concat();
         if !self.serve.machine.is_all() {
-            return Ok(vec![setup(ServerConfig::serve(self.serve)?, peers)?]);
+            return Ok(vec![setup(ServerConfig::serve(self.serve)?, peers, given)?]);
         }
         let ServeArgs { machine, server, .. } = self.serve;
         let all = machine.machines()?.into_iter();
         let configs = all.map(|one| ServerConfig::of(one, Vec::new(), server.clone()));
-        configs.map(|config| setup(config?, peers.clone())).collect()
+        configs.map(|config| setup(config?, peers.clone(), given)).collect()
     }
 }
 
-fn setup(config: ServerConfig, peers: Vec<NodeAddress>) -> anyhow::Result<MachineSetup> {
-    let port = |flag, address, is_required, is_for_clients| ListenerPort {
-        flag,
+fn setup(
+    config: ServerConfig,
+    peers: Vec<NodeAddress>,
+    given: &BTreeSet<String>,
+) -> anyhow::Result<MachineSetup> {
+    let port = |flag: &str, address, is_required, is_for_clients| ListenerPort {
+        flag: flag.to_owned(),
         address,
         is_required,
         is_for_clients,
@@ -102,10 +119,12 @@ fn setup(config: ServerConfig, peers: Vec<NodeAddress>) -> anyhow::Result<Machin
         ports: ports.into_iter().flatten().collect(),
         reach: config.reach,
         peers,
-        key_files: vec![config.credentials, config.keyring.clone()],
+        credentials: config.credentials,
         keyring: config.keyring,
         has_own_keyring: config.has_own_keyring,
+        has_outside_metadata: config.wishes.url.is_some(),
         wishes: config.wishes,
+        given: given.clone(),
         certificates: tls.map(|tls| tls.files).unwrap_or_default(),
     })
 }

@@ -1,5 +1,6 @@
 //! Reads the command line, the environment and the settings file, and returns the command to run.
 
+use std::ffi::OsString;
 use std::path::Path;
 
 use clap::FromArgMatches as _;
@@ -52,19 +53,23 @@ pub(crate) fn catalog() -> SettingsCatalog {
 /// # Errors
 /// A usage error, the help or the version.
 pub(crate) fn read() -> Result<Invocation, clap::Error> {
-    let mut environment: EnvironmentVariables = std::env::vars_os().collect();
     let catalog = catalog();
-    let (args, mut warnings, is_minio) =
-        match container::program_call(std::env::args_os().collect())? {
-            ProgramCall::Curl(probe) => return Ok(Invocation::Curl(probe)),
-            ProgramCall::Mc(words) => return Ok(Invocation::Mc(words)),
-            ProgramCall::Own(args) => (args, Vec::new(), false),
-            ProgramCall::Server(args) => {
-                let (args, warnings) =
-                    container::as_serve(args, catalog.main_command(), &mut environment)?;
-                (args, warnings, true)
-            }
-        };
+    let args = Vec::from_iter(std::env::args_os());
+    parse(&catalog, args.clone()).map_err(|error| cli::with_hint(error, catalog.program(), &args))
+}
+
+fn parse(catalog: &SettingsCatalog, args: Vec<OsString>) -> Result<Invocation, clap::Error> {
+    let mut environment: EnvironmentVariables = std::env::vars_os().collect();
+    let (args, mut warnings, is_minio) = match container::program_call(args)? {
+        ProgramCall::Curl(probe) => return Ok(Invocation::Curl(probe)),
+        ProgramCall::Mc(words) => return Ok(Invocation::Mc(words)),
+        ProgramCall::Own(args) => (args, Vec::new(), false),
+        ProgramCall::Server(args) => {
+            let (args, warnings) =
+                container::as_serve(args, catalog.main_command(), &mut environment)?;
+            (args, warnings, true)
+        }
+    };
     let rules = LayerRules {
         system_dir: Path::new("/etc"),
         named_file_only: &["dev"],
@@ -82,7 +87,8 @@ pub(crate) fn read() -> Result<Invocation, clap::Error> {
             .then(|| MinioSettings::read(&environment))
             .transpose()?;
         warnings.extend(container::unused_keys(&environment).filter(|_| !is_minio));
-        warnings.extend(server.keys.minio_warning().filter(|_| is_minio));
+        let warning = server.keys.minio_warning(server.dialect, server.credentials.is_some());
+        warnings.extend(warning.filter(|_| is_minio));
     }
     if let Command::Doctor(doctor) = &mut command {
         let server = &mut doctor.serve.server;

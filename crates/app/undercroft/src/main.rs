@@ -100,7 +100,7 @@ fn run(mut command: Command, resolved: &ResolvedSettings) -> anyhow::Result<Exit
         }
         Command::Idle => process::single_thread()?.block_on(signals::idle())?,
         Command::Check(args) => return Ok(check::run(args)),
-        Command::Doctor(args) => return args.run(),
+        Command::Doctor(args) => return args.run(resolved),
         Command::Meta(command) => return meta::run(command),
         Command::Recover(args) => return args.run(),
         Command::Apply(args) => return args.run(),

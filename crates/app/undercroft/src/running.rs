@@ -8,8 +8,8 @@ use std::time::Duration;
 use commands::places::absolute;
 use commands::running::{admin_variable, registry};
 use control::Control;
+use control::process::machine::MachineDescription;
 use control::transport::registry::{RegistryEntry, RunningServer};
-use host::home::HomePaths;
 
 use crate::listeners::Listeners;
 
@@ -17,10 +17,14 @@ use crate::listeners::Listeners;
 const LOOK: Duration = Duration::from_secs(1);
 
 /// Registers this process, if it has an admin listener.
-pub(crate) fn register(paths: &HomePaths, listeners: &Listeners) -> Option<RegistryEntry> {
+pub(crate) fn register(
+    machine: &MachineDescription,
+    listeners: &Listeners,
+) -> Option<RegistryEntry> {
     let server = RunningServer {
-        meta: absolute(&paths.home).ok()?,
-        drives: paths.drives.iter().filter_map(|drive| absolute(drive).ok()).collect(),
+        meta: machine.meta.clone(),
+        drives: machine.drives.clone(),
+        dev_dir: machine.dev_dir.clone(),
         socket_dir: PathBuf::new(),
         admin: listeners.admin_address()?,
         is_tls: listeners.tls.is_some(),

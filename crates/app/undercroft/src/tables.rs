@@ -35,6 +35,7 @@ const SWITCH_WAIT: Duration = Duration::from_secs(5);
 /// The engine of tables over the cluster's records, and its workers. `None` where these take no transactions that are large enough: there only
 /// keys are looked after, which tenants may have from before.
 pub(crate) fn engine(
+    config: &ServerConfig,
     cluster: &Cluster,
     runtime: &Runtime,
     secrets: &Secrets,
@@ -42,7 +43,10 @@ pub(crate) fn engine(
 ) -> (Option<Engine>, Vec<Box<dyn Worker>>) {
     let (kv, runtime) = (cluster.kv.clone(), runtime.clone());
     let (writer, keychain) = (secrets.writer.clone(), secrets.keychain.clone());
-    let engine = Engine::new(EngineConfig { kv, runtime, writer, keychain });
+    let engine = Engine::with_capacity_rule(
+        EngineConfig { kv, runtime, writer, keychain },
+        config.provisioned_capacity,
+    );
     if cluster.store.batch_max_ops() < types::limits::KV_BATCH_MAX_OPS {
         return (None, vec![engine.sealer(throttle)]);
     }

@@ -103,7 +103,8 @@ impl TlsArgs {
         if self.s3_prefer_http2 { PreferredHttp::Http2 } else { PreferredHttp::Http1 }
     }
 
-    fn files(&self) -> anyhow::Result<Vec<PemFiles>> {
+    /// The operator's certificates.
+    pub(crate) fn files(&self) -> anyhow::Result<Vec<PemFiles>> {
         let chains = &self.tls_cert;
         let keys = if self.tls_key.is_empty() { chains } else { &self.tls_key };
         if keys.len() != chains.len() {
@@ -188,6 +189,8 @@ pub(crate) struct TlsSummary {
     pub(crate) sources: String,
     /// The file that clients must trust, if the default certificate is the self-signed one.
     pub(crate) ca_bundle: Option<PathBuf>,
+    /// The hosts for which the default certificate is valid, or will be once ACME has issued it.
+    pub(crate) hosts: Vec<String>,
 }
 
 impl TlsSummary {
@@ -201,7 +204,13 @@ impl TlsSummary {
         let ca_bundle = ca_file.clone().filter(|_| sources.is_empty());
         sources
             .extend(ca_file.map(|file| format!("self-signed, clients trust {}", file.display())));
-        Self { sources: sources.join("; "), ca_bundle }
+        let hosts = match args.tls_cert.is_empty() && !args.acme_domain.is_empty() {
+            true => args.acme_domain.clone(),
+            false => {
+                tls.certificates().list().into_iter().take(1).flat_map(|it| it.names).collect()
+            }
+        };
+        Self { sources: sources.join("; "), ca_bundle, hosts }
     }
 }
 

@@ -17,7 +17,7 @@ use crate::keyring_copy::{ConfirmKeyringCopy, ExportKeyring};
 use crate::one_address::{DisableOneAddress, EnableOneAddress, GetOneAddress};
 use crate::operation::Entry;
 use crate::operation::Method::{Delete, Get, Post};
-use crate::process::{clock, logs};
+use crate::process::{clock, logs, machine};
 use crate::setup::{ApplySetup, ExportSecrets, ExportSetup};
 use crate::topology::dedication::DedicateDrive;
 use crate::topology::{classes, drives, losses, nodes, tokens, upgrade};
@@ -172,6 +172,8 @@ pub static OPERATIONS: &[Entry] = &[
     Entry::local::<site::RemoveSite>(),
     Entry::local::<site::RecoverKept>(),
     Entry::local::<site::DiscardKept>(),
+    Entry::local::<machine::DescribeMachine>(),
+    Entry::local::<machine::ExportAccessKey>(),
     Entry::local::<ApplySetup>(),
     Entry::local::<ExportSetup>(),
     Entry::local::<ExportSecrets>(),
@@ -331,7 +333,7 @@ mod tests {
                 ("rejoin_site remove_site list_kept", json!({})),
                 ("add_site", json!({ "to": "x", "access_key": "a", "secret_key": "b" })),
                 ("recover_kept discard_kept", json!({ "id": "x" })),
-                ("export_setup export_secrets", json!({})),
+                ("export_setup export_secrets describe_machine export_access_key", json!({})),
                 (
                     "apply_setup",
                     json!({ "setup": { "file": {}, "lines": { "name": "x", "lines": {} } } }),

@@ -21,13 +21,14 @@ use membership::{Records, nodes};
 use objects::Engine;
 use runtime::disk::Disk;
 use runtime::{Runtime, Workers};
-use tenancy::Gate;
+use tenancy::{Gate, Secret};
 use types::{AccountId, DriveId, NodeId};
 
 use crate::backups::ScheduleState;
 use crate::health::traffic::TrafficHistory;
 use crate::health::{HealthSource, PATIENCE};
 use crate::one_address::OneAddress;
+use crate::process::machine::MachineDescription;
 use crate::setup::SetupService;
 
 /// A running server.
@@ -72,6 +73,10 @@ pub struct Control {
     pub node_status: StatusServer,
     /// The program's version.
     pub version: &'static str,
+    /// The places and settings with which this process started.
+    pub machine: MachineDescription,
+    /// The secret of the access key that its banner names.
+    pub first_secret: Secret,
     /// Adds and replaces drives of this machine.
     pub drives: DriveOrders,
     /// The keyring and the access keys in the cluster's records.

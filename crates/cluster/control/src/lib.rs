@@ -32,6 +32,7 @@ mod site_rules;
 pub mod space;
 pub mod status;
 pub mod tenants;
+mod throttled_tables;
 pub mod topology;
 pub mod trace;
 mod trail;

@@ -16,6 +16,7 @@ use crate::health::{DeviceFailure, HealthSummary, PATIENCE, Report, Status};
 use crate::jobs::JobInfo;
 use crate::operation::{Operation, Progress};
 use crate::space::RawSpace;
+use crate::throttled_tables;
 use crate::topology::drives::{self, DriveInfo};
 use crate::topology::nodes::{self, ListedNode};
 use crate::topology::upgrade;
@@ -53,6 +54,10 @@ pub struct ClusterStatus {
     pub space: Option<RawSpace>,
     /// Whether the S3 address serves DynamoDB too; `null` on a store without tables, or if the switch cannot be read.
     pub is_one_address: Option<bool>,
+    /// The cluster's id; absent before 0.5.
+    pub cluster: Option<String>,
+    /// The metadata directory of the server that answers; absent before 0.5.
+    pub answered_from: Option<String>,
 }
 
 impl ClusterStatus {
@@ -150,8 +155,11 @@ impl Operation for GetStatus {
         health.notes.extend(drives.iter().filter_map(DriveInfo::replacement_warning));
         let nodes = nodes::listed(recorded, &statuses);
         let shares = shares(&nodes, &statuses);
-        let on_duty = statuses.into_values().find(|status| status.has_duty);
-        let on_duty = on_duty.unwrap_or_else(|| control.node_status.status());
+        // A server without peers is not among `statuses`.
+        let own = control.node_status.status();
+        let throttled = statuses.values().chain([&own]).flat_map(|it| &it.throttled_tables);
+        health.notes.extend(throttled_tables::notes(throttled));
+        let on_duty = statuses.into_values().find(|status| status.has_duty).unwrap_or(own);
         Ok(ClusterStatus {
             health,
             nodes,
@@ -162,6 +170,8 @@ impl Operation for GetStatus {
             jobs: report.jobs,
             space: Some(report.space),
             is_one_address,
+            cluster: Some(control.store.cluster.clone()),
+            answered_from: Some(control.machine.meta.display().to_string()),
         })
     }
 }

@@ -19,8 +19,16 @@ const SITE_FIELDS: &str = "to own_url";
 /// The longest value of one argument in a report.
 const VALUE_MAX_CHARS: usize = 256;
 /// Operations that change nothing, although they have no route with `GET`.
-const READS: &[&str] =
-    &["explain", "metadata_status", "verify", "holds", "find_orphans", "trace", "export_setup"];
+const READS: &[&str] = &[
+    "explain",
+    "metadata_status",
+    "verify",
+    "holds",
+    "find_orphans",
+    "trace",
+    "export_setup",
+    "describe_machine",
+];
 
 /// A change in progress. Dropping it reports it, so a client that disconnects still leaves a trace.
 struct PendingChange<'a> {

@@ -21,3 +21,12 @@ pub fn drive_tolerance(drives: usize, is_reduced: bool) -> String {
         }
     }
 }
+
+/// `text` as one word of a shell command, quoted only if it needs that.
+pub fn shell_word(text: &str) -> String {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"+-./:=_".contains(&byte);
+    if !text.is_empty() && text.bytes().all(is_plain) {
+        return text.to_owned();
+    }
+    format!("'{}'", text.replace('\'', r"'\''"))
+}

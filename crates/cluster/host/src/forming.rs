@@ -117,7 +117,7 @@ impl ClusterForming<'_> {
             self.accept_empty.is_empty(),
             "--accept-empty cannot apply: this machine is empty and has no identity, so no lost drive was there. \
              Nothing was changed. If a volume is missing, mount it again. Otherwise start without the flag, which \
-             joins as a new machine, and remove the former one with `undercroft node remove --forced`"
+             joins as a new machine, and remove the former one with `undercroft node remove ID --forced`"
         );
         let secret = self.secret.context(
             "this machine belongs to no cluster yet, and --join needs --join-secret (UNDERCROFT_JOIN_SECRET) for that. \

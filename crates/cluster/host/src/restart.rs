@@ -125,7 +125,12 @@ impl RestartCheck {
             tracing::info!("the drives are as they were left: this start needs no sweep");
             return Vec::new();
         }
-        tracing::info!("the drives may have changed: this start asks for a sweep");
+        // At a first start the sweep is routine, and its mention would only alarm.
+        if !matches!(last, LastStop::NeverRan) {
+            tracing::info!(
+                "the drives may have changed since the last orderly stop: a background sweep looks for missing shards"
+            );
+        }
         self.sweeps.ask_after_start();
         // It only lets an earlier sweep count, so the start waits neither for a slow peer nor for success.
         self.maker.within(SETTLE_PATIENCE, self.engine.look_for_settled_refills()).await;

@@ -5,11 +5,13 @@
 //! afterwards; that may leave a debt, which those behind it wait for. What is not used within five minutes is lost. Each process counts the
 //! requests that go through it.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use types::{AccountId, TableName};
 
 use crate::capacity::{Capacity, Halves};
 use crate::settings::Settings;
@@ -19,9 +21,24 @@ const KEPT: Duration = Duration::from_secs(300);
 /// How long others wait at most for what somebody took beyond that: one large request is not to close a small table for hours.
 const DEBT_MAX: Duration = Duration::from_secs(60);
 const HALF_SECOND_NANOS: u64 = 500_000_000;
+/// How long a limit counts as throttling after its last refusal.
+const REPORTED_FOR: Duration = Duration::from_secs(300);
+/// The most limits that a process reports, because they travel in each status of its node.
+const REPORTED_MAX: usize = 32;
+
+/// What a process does with the capacity of provisioned tables. The maximum of an on-demand table always holds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ProvisionedCapacity {
+    /// Requests beyond it are refused, as on AWS.
+    #[default]
+    Enforced,
+    /// It is stored and described, and limits nothing.
+    Ignored,
+}
 
 /// What a request does to a table, or to an index.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Access {
     /// It reads.
     Read,
@@ -53,6 +70,45 @@ impl fmt::Display for Throttled {
                 "The level of configured provisioned throughput for one or more global secondary indexes of the table was exceeded. Consider increasing your provisioning level for the under-provisioned global secondary indexes with the UpdateTable API"
             }
         })
+    }
+}
+
+/// A limit of a table that has refused requests lately.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ThrottledTable {
+    /// The table's owner.
+    pub tenant: AccountId,
+    /// The table's name.
+    pub table: TableName,
+    /// The global index with the limit; `None` for the table itself.
+    pub index: Option<String>,
+    /// The requests that the limit concerns.
+    pub access: Access,
+    /// The limit, in units a second.
+    pub units: u64,
+    /// Whether it is the maximum of an on-demand table.
+    pub is_on_demand: bool,
+}
+
+/// The limits that have refused requests, each with the time of its last refusal.
+#[derive(Debug, Default)]
+pub(crate) struct RecentRefusals(Mutex<BTreeMap<ThrottledTable, Duration>>);
+
+impl RecentRefusals {
+    pub(crate) fn record(&self, limit: ThrottledTable, now: Duration) {
+        let mut all = self.0.lock();
+        all.insert(limit, now);
+        if all.len() > REPORTED_MAX
+            && let Some(oldest) = all.iter().min_by_key(|(_, at)| **at).map(|(it, _)| it.clone())
+        {
+            all.remove(&oldest);
+        }
+    }
+
+    pub(crate) fn list(&self, now: Duration) -> Vec<ThrottledTable> {
+        let mut all = self.0.lock();
+        all.retain(|_, at| now.saturating_sub(*at) < REPORTED_FOR);
+        all.keys().cloned().collect()
     }
 }
 
@@ -142,6 +198,24 @@ mod tests {
         // However long nothing was used, no more is there than of five minutes.
         buckets.take(&settings, Access::Write, &taken(0, 2 * 601), at(10_000));
         assert!(admit(Some("g"), 10_000).is_err());
+    }
+
+    #[test]
+    fn the_latest_refusals_displace_the_oldest() {
+        let refusals = RecentRefusals::default();
+        for units in 0..40 {
+            let limit = ThrottledTable {
+                tenant: AccountId::new(1).expect("small"),
+                table: TableName::new("music").expect("valid"),
+                index: None,
+                access: Access::Read,
+                units,
+                is_on_demand: false,
+            };
+            refusals.record(limit, Duration::from_secs(units));
+        }
+        let listed = refusals.list(Duration::from_secs(40));
+        assert!(listed.iter().map(|limit| limit.units).eq(8..40), "{listed:?}");
     }
 
     #[test]

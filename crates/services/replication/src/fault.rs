@@ -28,7 +28,7 @@ pub(crate) enum SendError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum SendRefusal {
     #[error(
-        "the target has deleted it, so this may be the last copy: `undercroft replicate resync --revive` sends it"
+        "the target has deleted it, so this may be the last copy: `undercroft replicate resync BUCKET --revive` sends it"
     )]
     Deleted,
     #[error(
@@ -52,7 +52,7 @@ pub(crate) enum SendRefusal {
     WrongDigest,
     #[error(
         "it was imported again, and the target still has other bytes under its id. Repair the target with `undercroft \
-         mirror --repair-only`, or delete that version there and run `undercroft replicate resync --revive`"
+         mirror --repair-only`, or delete that version there and run `undercroft replicate resync BUCKET --revive`"
     )]
     Unrepaired,
     #[error(
@@ -62,7 +62,7 @@ pub(crate) enum SendRefusal {
     WeakerLock,
     #[error(
         "the target has a COMPLIANCE retention that ends before this GOVERNANCE one. Extend it there, or run `undercroft \
-         replicate resync` once it has ended"
+         replicate resync BUCKET` once it has ended"
     )]
     StricterMode,
     #[error(
@@ -73,21 +73,21 @@ pub(crate) enum SendRefusal {
     OtherTags,
     #[error(
         "the target has tags that were set later. Set the right ones here, or overwrite them with `undercroft replicate \
-         resync --revive`"
+         resync BUCKET --revive`"
     )]
     LaterTags,
     #[error(
-        "the target expired it before its lock arrived; `undercroft replicate resync --revive` sends it again"
+        "the target expired it before its lock arrived; `undercroft replicate resync BUCKET --revive` sends it again"
     )]
     ExpiredUnlocked,
     #[error(
         "the target has deleted a null version of this key, and release 0.3 takes no other. Upgrade it, or run \
-         `undercroft replicate resync --revive`"
+         `undercroft replicate resync BUCKET --revive`"
     )]
     NullRefused,
     #[error(
         "its bytes could not be read when it was deleted here, so the target keeps what may be the last copy. Delete it \
-         there too, or bring it back with `undercroft replicate resync --revive` on that site"
+         there too, or bring it back with `undercroft replicate resync BUCKET --revive` on that site"
     )]
     LastCopy,
     #[error(
@@ -96,7 +96,7 @@ pub(crate) enum SendRefusal {
     DoubtfulRemoval,
     #[error(
         "the target's object was written after the backup that this site was restored from, and may be the only copy, so \
-         it was kept. Copy it here with `undercroft mirror`, or overwrite it with `undercroft replicate resync --revive`"
+         it was kept. Copy it here with `undercroft mirror`, or overwrite it with `undercroft replicate resync BUCKET --revive`"
     )]
     NewerAtTarget,
     #[error("no rule sends it to this target")]
@@ -131,7 +131,7 @@ pub(crate) enum LinkOutage {
     AwaitsLaterVersion,
     #[error(
         "the link is over {0} days behind, so a resync may bring back deleted versions; start it with `undercroft \
-         replicate resync`"
+         replicate resync BUCKET`"
     )]
     TooFarBehind(u64),
     #[error("a newer release has written this change")]

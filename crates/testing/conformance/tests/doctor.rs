@@ -92,3 +92,26 @@ fn the_doctor_reaches_for_the_other_nodes_of_the_file() {
     let unknown = Examined::new(&scratch, "127.0.0.1:0", "--config c.toml --node 9 --timeout 2m");
     unknown.assert_has("error settings", "--node");
 }
+
+#[test]
+fn the_running_server_names_its_drives_and_settings() {
+    let scratch = Scratch::new();
+    let launch = Launch::serve(&scratch, &["a", "b", "c"]).arg("--keyring=own.json");
+    let server = launch.start().unwrap_or_else(|refused| panic!("{}", refused.said));
+    let doctor = || undercroft(&scratch, &["doctor", "--timeout=2m", "--data=b"]);
+    let running = doctor();
+    let port = format!("listens at {} (--s3-listen)", server.s3().trim_start_matches("http://"));
+    for words in ["/a holds drive", "/b holds drive", "/c holds drive", "are on one device", &port]
+    {
+        assert!(running.stdout.contains(words), "{words} in:\n{}", running.stdout);
+    }
+    for words in ["is missing", ":9000", "Not examined"] {
+        assert!(!running.stdout.contains(words), "{words} in:\n{}", running.stdout);
+    }
+    server.stop();
+
+    let ports = "--s3-listen=127.0.0.1:0 --tables-listen=127.0.0.1:0 --admin-listen=127.0.0.1:0";
+    let line = format!("doctor --timeout=2m --data=b --keyring=own.json {ports}");
+    let stopped = undercroft(&scratch, &Vec::from_iter(line.split(' '))).stdout;
+    assert!(stopped.contains("Not examined: any drive") && !stopped.contains("Nothing is wrong"));
+}

@@ -20,6 +20,7 @@ mod durability_kill;
 mod encryption;
 mod failing_disks;
 mod feeds;
+mod first_day;
 mod formats;
 mod from_minio;
 mod full_disk;

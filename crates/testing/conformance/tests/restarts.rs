@@ -7,7 +7,7 @@ use std::time::Duration;
 use conformance::{Client, Scratch, Server};
 
 const CLEAN: &str = "this start needs no sweep";
-const DOUBTED: &str = "this start asks for a sweep";
+const DOUBTED: &str = "a background sweep looks for missing shards";
 
 fn find(dir: &Path, suffix: &str) -> Option<PathBuf> {
     let mut paths = std::fs::read_dir(dir).ok()?.flatten().map(|entry| entry.path());
@@ -30,7 +30,7 @@ fn a_start_sweeps_unless_the_drives_are_as_an_orderly_stop_left_them() {
         server.finish_round("sweep", Duration::from_secs(60));
         server.stop();
     };
-    let server = start(DOUBTED);
+    let server = Server::start_light(&scratch);
     Client::script("faults/dataset.py", &server, &scratch).args(&["fill", "kept"]).succeed();
     sweep_and_stop(server);
     let mark = find(&scratch.data(), "stopped.json").expect("the mark of the stop");

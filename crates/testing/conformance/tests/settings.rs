@@ -184,14 +184,16 @@ fn commands_find_the_only_server_and_refuse_to_choose_among_several() {
     assert_refused(&run(&scratch, "status"), &["found no running server", "--data"]);
     let _dev = start(&launch(&scratch, &format!("dev --nodes 1 {FREE_PORTS}")));
     assert!(run(&scratch, "drive list").succeeded().stdout.contains("node-1"));
+    let examined = run(&scratch, "doctor --timeout 2m").stdout;
+    assert!(examined.contains("node-1 holds drive") && !examined.contains(":9000"), "{examined}");
     let mut other = start(&registered(&scratch, &format!("serve --data other {FREE_PORTS}")));
     assert_refused(
         &run(&scratch, "tenant create a"),
-        &["several", "other/meta", "undercroft-data/meta"],
+        &["several", "\n  --data /", "/other\n", "\n  --dir /", "/undercroft-data\n"],
     );
     assert_refused(
         &run(&scratch, "status --data absent"),
-        &["no server is running here", "other/meta"],
+        &["no server is running here", "one runs with --data /"],
     );
     let file = "[[nodes]]\nid = 1\nhost = 'a'\nport = 1\npath = 'absent'\n\
                 [[nodes]]\nid = 2\nhost = 'b'\nport = 1\npath = 'other'\n";

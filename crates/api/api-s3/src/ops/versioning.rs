@@ -42,7 +42,7 @@ pub(super) async fn put_bucket_versioning(mut call: Call) -> ApiResult<Reply> {
         ),
         VersioningError::Replicated => ApiError::with(
             Code::InvalidBucketState,
-            "This bucket has replication rules, so its versioning cannot be suspended. Delete the rules first, or run `undercroft replicate remove`.",
+            "This bucket has replication rules, so its versioning cannot be suspended. Delete the rules first, or run `undercroft replicate remove BUCKET`.",
         ),
         VersioningError::Failure(failure) => mapping::failure(failure),
     })?;

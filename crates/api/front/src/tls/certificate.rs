@@ -41,7 +41,7 @@ impl Pem<'_> {
 pub(super) struct Certificate {
     pub(super) key: Arc<CertifiedKey>,
     /// DNS names in lower case, wildcards, and IP addresses.
-    names: Vec<String>,
+    pub(super) names: Vec<String>,
     pub(super) file: PathBuf,
     pub(super) validity: ValidityPeriod,
 }

@@ -43,6 +43,8 @@ pub struct ServedCertificate {
     pub renewed_by: Option<&'static str>,
     /// Its time.
     pub validity: ValidityPeriod,
+    /// Its DNS names, wildcards and IP addresses.
+    pub names: Vec<String>,
 }
 
 impl ServedCertificates {
@@ -56,6 +58,7 @@ impl ServedCertificates {
                 Source::SelfSigned => Some("tls-self-signed"),
             },
             validity: certificate.validity,
+            names: certificate.names.clone(),
         };
         self.0.certificates.read().iter().map(describe).collect()
     }

@@ -19,21 +19,10 @@ pub(super) const COMMANDS: &[(&str, &[&str])] = &[
         &["node", "drive", "token", "class", "meta", "recover", "upgrade", "one-address"],
     ),
     (
-        "Manage access",
-        &[
-            "tenant",
-            "user",
-            "group",
-            "role",
-            "policy",
-            "provider",
-            "operator",
-            "key",
-            "kms",
-            "encryption",
-            "secret",
-        ],
+        "Manage users and their access",
+        &["user", "key", "secret", "group", "role", "policy", "provider", "tenant", "operator"],
     ),
+    ("Manage encryption", &["encryption", "kms"]),
     ("Set up your shell", &["completions", "manual"]),
 ];
 
@@ -72,7 +61,17 @@ pub(super) const SETTINGS: &[(&str, &[&str])] = &[
     ("Metadata and backups", &["meta", "metadata", "backup"]),
     (
         "Buckets and tables",
-        &["region", "any-region", "dialect", "buckets", "setup", "domain", "website", "rid"],
+        &[
+            "region",
+            "any-region",
+            "dialect",
+            "buckets",
+            "setup",
+            "domain",
+            "website",
+            "rid",
+            "ignore-provisioned-capacity",
+        ],
     ),
     (
         "Authentication",

@@ -23,7 +23,7 @@ pub(super) fn backup(file: &Path, summary: &BackupSummary) -> String {
     });
     format!(
         "{file}: {records} records as of revision {revision}, {bytes} bytes, verified.\n{}\
-         The keyring is not in the backup, and no object can be read without it: keep a copy of keyring.json elsewhere (undercroft key save).\n",
+         The keyring is not in the backup, and no object can be read without it: keep a copy of keyring.json elsewhere (undercroft key save FILE).\n",
         hold.unwrap_or_default()
     )
 }

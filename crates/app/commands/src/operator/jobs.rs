@@ -79,6 +79,9 @@ fn causes(jobs: &[JobInfo]) -> String {
 /// Such as `25 % of 4.0 GiB, 2 minutes left`.
 pub(super) fn progress(job: &JobInfo) -> String {
     let amount = |count: u64| match job.unit.as_str() {
+        "" if job.state == JobState::Running && job.failures == 0 => {
+            "queued to run in the background".to_owned()
+        }
         "" => "not started".to_owned(),
         "bytes" => ByteSize(count).to_string(),
         unit => format!("{count} {unit}"),

@@ -84,7 +84,9 @@ pub enum OperatorCommand {
     /// Manage the prices from which costs are computed.
     #[command(subcommand)]
     Price(PriceCommand),
-    /// Find the most read objects, idle prefixes and savings.
+    /// Analyse reads: hot objects, idle prefixes and savings.
+    ///
+    /// For permissions, see `user` and `policy`.
     #[command(subcommand)]
     Access(access::AccessCommand),
     /// Manage users.
@@ -102,10 +104,13 @@ pub enum OperatorCommand {
     /// Manage OIDC identity providers.
     #[command(subcommand)]
     Provider(ProviderCommand),
-    /// Choose who manages the cluster in the console.
+    /// Choose who sees the console's Cluster section.
     #[command(subcommand)]
     Operator(NamedOperatorCommand),
-    /// Manage access keys; save and rotate the keyring.
+    /// Manage clients' access keys, and the keyring that encrypts data.
+    ///
+    /// An access key lets a client sign requests. The keyring encrypts all stored data; `save`, `rotate` and `rotations`
+    /// concern it.
     #[command(subcommand)]
     Key(KeyCommand),
     /// Manage SSE-KMS encryption keys.
@@ -237,13 +242,13 @@ impl CallArgs {
         Ok(self.store.clone().resolve_running(self.scope)?.meta)
     }
 
-    fn ask_at<O: Operation>(meta: &Path, request: &O) -> anyhow::Result<O::Reply> {
+    pub(crate) fn ask_at<O: Operation>(meta: &Path, request: &O) -> anyhow::Result<O::Reply> {
         let reply =
             process::single_thread()?.block_on(client::call(meta, request, &output::progress))?;
         reply.with_context(|| {
-            let others = running::metadata_dirs().into_iter();
+            let others = running::local_servers().into_iter();
             let others: String =
-                others.map(|meta| format!("; one runs with --meta {}", meta.display())).collect();
+                others.map(|server| format!("; one runs with {}", server.store_flag())).collect();
             let fault = certificate_fault_at_rest(&RealDisk, meta, RealClock::new().now());
             let fault = fault.map(|fault| {
                 format!(". A server that waits for its peers has none yet. Also, {fault}; {CERTIFICATE_ADVICE}")

@@ -13,10 +13,14 @@ use crate::output::{Render, cell};
 
 impl Render for ClusterStatus {
     fn render(&self, out: &mut String) -> fmt::Result {
-        let Self { health, nodes, drives, draining, work, shares, jobs, space, is_one_address } =
-            self;
+        let Self {
+            health, nodes, drives, draining, work, shares, jobs, space, is_one_address, ..
+        } = self;
         writeln!(out, "The cluster is {}.", cell(&health.status))?;
         health.problems.iter().try_for_each(|problem| writeln!(out, "  * {problem}"))?;
+        if let (Some(cluster), Some(dir)) = (&self.cluster, &self.answered_from) {
+            writeln!(out, "Cluster:   {cluster}, as the server with {dir} sees it")?;
+        }
         if !nodes.is_empty() {
             let up = nodes.iter().filter(|node| node.is_up).count();
             writeln!(out, "Machines:  {} ({up} up)", nodes.len())?;
@@ -197,7 +201,7 @@ mod tests {
             "nodes": [node(true), node(false)], "drives": [drive("up", 1536), drive("away", 0)],
             "geometry": "2+1", "drives_may_be_lost_now": 0, "under_replicated": 9, "unrecoverable": 0,
             "metadata": { "engine": "raft", "replicas": 2, "available": true, "disk_bytes": 0, "path": "", "members": members },
-            "is_one_address": false,
+            "is_one_address": false, "cluster": "c0ffee", "answered_from": "/mnt/a/meta",
             "jobs": [{
                 "id": "recount", "kind": "recount", "state": "running", "done": 10, "total": 40, "unit": "versions",
                 "time_left_ms": 130_000, "began_at_ms": 0, "failures": 0,
@@ -285,7 +289,8 @@ mod tests {
         status.expect("a status").render(&mut text).expect("written");
         assert_eq!(
             text,
-            "The cluster is degraded.\n  * drive 7 (a) is offline\nMachines:  2 (1 up)\n\
+            "The cluster is degraded.\n  * drive 7 (a) is offline\n\
+             Cluster:   c0ffee, as the server with /mnt/a/meta sees it\nMachines:  2 (1 up)\n\
              Drives:    2 (1 up), 1.5 KiB used\nGeometry:  2+1\nTolerance: tolerates no further drive or machine failure\n\
              Metadata:  2 replicas on drives (1 up)\n\
              Tables:    only at the tables' port (see `undercroft one-address`)\n\

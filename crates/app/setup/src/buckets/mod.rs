@@ -389,11 +389,11 @@ impl SetupPlanner<'_> {
                     continue;
                 }
                 (EventTarget::Push(_), _) if !tenant.exists => format!(
-                    "a new tenant has no target {name}: apply the file without this setting, then run `undercroft event add`"
+                    "a new tenant has no target {name}: apply the file without this setting, then run `undercroft event add {name} --to URL`"
                 ),
                 (EventTarget::Push(_), _) => {
                     format!(
-                        "the tenant has no target {name}: create it with `undercroft event add`"
+                        "the tenant has no target {name}: create it with `undercroft event add {name} --to URL`"
                     )
                 }
                 (EventTarget::Queue(_), None) => format!("the tenant has no queue {name}"),

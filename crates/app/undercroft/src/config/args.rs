@@ -126,9 +126,9 @@ pub(crate) struct ServerArgs {
         value_parser = listen_address
     )]
     pub(crate) s3_listen: SocketAddr,
-    /// Address for tables alone.
+    /// Address for JSON documents.
     ///
-    /// It serves DynamoDB and JSON documents. [default: 127.0.0.1:8000, if free]
+    /// This documents endpoint serves DynamoDB too. [default: 127.0.0.1:8000, if free]
     #[arg(long, value_name = "ADDR:PORT", env = "UNDERCROFT_TABLES_LISTEN", value_parser = listen_address)]
     pub(crate) tables_listen: Option<SocketAddr>,
     /// Address of the admin API.
@@ -220,6 +220,12 @@ pub(crate) struct ServerArgs {
     /// Named keys and Vault.
     #[command(flatten)]
     pub(crate) kms: KmsArgs,
+    /// Store the provisioned capacity of tables, but do not enforce it.
+    ///
+    /// Without it, a provisioned table throttles requests as on AWS. The maximum of an on-demand table always holds. Set it
+    /// on every machine that serves clients.
+    #[arg(long, env = "UNDERCROFT_IGNORE_PROVISIONED_CAPACITY")]
+    pub(crate) ignore_provisioned_capacity: bool,
     /// Service name in the resource ids of tables.
     ///
     /// An id has the form rid:SERVICE:tenant:region:table:name.

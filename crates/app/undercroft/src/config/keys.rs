@@ -2,6 +2,7 @@
 
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
+use container::Dialect;
 use host::secrets::{KeyPair, SECRET_MIN_CHARS, check_secret};
 use minio_forms::DIALECT_HINT;
 use settings::ResolvedSettings;
@@ -84,9 +85,19 @@ impl KeyArgs {
     }
 
     /// A warning for users of `server`, who may expect MinIO's default key or use a weak one.
-    pub(crate) fn minio_warning(&self) -> Option<String> {
+    pub(crate) fn minio_warning(&self, dialect: Dialect, has_own_file: bool) -> Option<String> {
+        // Our own image runs `server` too, and its users know only our variables.
+        let unset = match dialect {
+            Dialect::Minio => {
+                "MINIO_ROOT_USER and MINIO_ROOT_PASSWORD are not set, and minioadmin is no default"
+            }
+            Dialect::Aws => {
+                "UNDERCROFT_ACCESS_KEY_ID and UNDERCROFT_SECRET_ACCESS_KEY are not set, and there is no default key"
+            }
+        };
         match &self.secret_access_key {
-            None => Some("MINIO_ROOT_USER and MINIO_ROOT_PASSWORD are not set, and minioadmin is no default: clients need a key from the credentials file".to_owned()),
+            None if has_own_file => None,
+            None => Some(format!("{unset}: `undercroft secret credentials` prints the generated key")),
             Some(secret) => (secret.expose().len() < SECRET_MIN_CHARS).then(|| {
                 format!("the secret key has fewer than {SECRET_MIN_CHARS} characters: use it only for tests")
             }),

@@ -25,6 +25,7 @@ use membership::nodes::Role;
 use membership::secret::JoinSecret;
 use net::NodeAddress;
 use runtime::disk::RealDisk;
+use tables::throughput::ProvisionedCapacity;
 use tenancy::Secret;
 use types::BucketName;
 
@@ -118,6 +119,8 @@ pub(crate) struct ServerConfig {
     pub(crate) ldap: federation::LdapOptions,
     /// See [`ServerArgs::sign_on`].
     pub(crate) sign_on: federation::SignOnOptions,
+    /// See [`ServerArgs::ignore_provisioned_capacity`].
+    pub(crate) provisioned_capacity: ProvisionedCapacity,
     /// See [`ServerArgs::rid_service`].
     pub(crate) rid_service: String,
     /// See [`ServerArgs::region`].
@@ -345,6 +348,10 @@ impl ServerConfig {
             audit: server.audit,
             ldap: server.ldap,
             sign_on: server.sign_on,
+            provisioned_capacity: match server.ignore_provisioned_capacity {
+                true => ProvisionedCapacity::Ignored,
+                false => ProvisionedCapacity::Enforced,
+            },
             rid_service: server.rid_service,
             any_region: server.any_region || (server.is_minio_form && server.region.is_none()),
             buckets: server.buckets.into_iter().flat_map(|list| list.0).collect(),

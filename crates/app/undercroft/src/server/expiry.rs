@@ -87,7 +87,7 @@ fn judge_certificates(
         *count += 1;
         found.problems.push(format!("{name} {verdict}"));
     };
-    for ServedCertificate { file, renewed_by, validity } in served {
+    for ServedCertificate { file, renewed_by, validity, .. } in served {
         let advice = match renewed_by {
             Some(worker) => format!("GET /workers shows why {worker} has not renewed it"),
             None => "replace the file with a renewed certificate".to_owned(),
@@ -152,8 +152,12 @@ mod tests {
     #[test]
     fn a_certificate_that_was_not_renewed_is_a_problem() {
         let validity = ValidityPeriod { not_before: day(10), not_after: day(100) };
-        let served =
-            [ServedCertificate { file: "c".into(), renewed_by: Some("tls-acme"), validity }];
+        let served = [ServedCertificate {
+            file: "c".into(),
+            renewed_by: Some("tls-acme"),
+            validity,
+            names: Vec::new(),
+        }];
         for (today, expiring, invalid, words) in [
             (5, 0, 1, "valid only in 5 days"),
             (80, 0, 0, ""),

@@ -2,7 +2,9 @@
 
 use std::io::Write as _;
 
+use commands::running::LocalServer;
 use control::health::{CensusWorker, RedundancyReport};
+use control::process::machine::MachineDescription;
 use control::words::drive_tolerance;
 use erasure::Geometry;
 use host::cluster::Cluster;
@@ -13,15 +15,15 @@ use host::secrets::{KeyOrigin, Keys};
 use objects::Engine;
 use systemd::ServiceNotifier;
 
-use crate::banner::Banner;
+use crate::banner::{Banner, LocalCaller};
 use crate::config::ServerConfig;
 use crate::listeners::Listeners;
 
 /// What `undercroft init` says at its end.
 pub(super) fn made(cluster: &Cluster) -> String {
     format!(
-        "Created cluster {} on this machine. Start it with undercroft serve and the same options; then let the \
-         others join: undercroft token create\n",
+        "Created cluster {} on this machine. Start it with `undercroft serve` and the same options. Then \
+         `undercroft token create` lets the others join.\n",
         cluster.record.id
     )
 }
@@ -52,18 +54,31 @@ pub(super) async fn data_facts(
     DataFacts { geometry: geometry_of_new(config, engine).await, counted }
 }
 
+/// What a start has found out before it serves.
+pub(super) struct StartFacts<'a> {
+    pub(super) data: DataFacts,
+    pub(super) is_one_address: Option<bool>,
+    pub(super) machine: &'a MachineDescription,
+}
+
 pub(super) fn banner(
     config: &ServerConfig,
     cluster: &Cluster,
     keys: &Keys,
     listeners: &Listeners,
-    DataFacts { geometry, counted }: DataFacts,
     secrets: &Secrets,
-    is_one_address: Option<bool>,
+    StartFacts { data, is_one_address, machine }: StartFacts<'_>,
 ) -> String {
+    let DataFacts { geometry, counted } = data;
+    let server = LocalServer {
+        meta: machine.meta.clone(),
+        drives: machine.drives.clone(),
+        dev_dir: machine.dev_dir.clone(),
+    };
+    let caller = runtime::off_the_runtime(|| LocalCaller::find(server.store_flag()));
     let is_dev = matches!(config.mode, Mode::Dev { .. });
     let bears = cluster.metadata_bears();
-    let (metadata, metadata_warning) = metadata_line(config, cluster);
+    let (metadata, metadata_warning) = metadata_line(config, cluster, &caller);
     let metadata_bears = bears;
     let banner = Banner {
         tables: listeners.tables_address(),
@@ -80,10 +95,9 @@ pub(super) fn banner(
         metadata,
         metadata_warning,
         metadata_bears,
-        credentials: match cluster.maker.files().is_home_sealed() && !config.has_own_credentials {
-            true => "`undercroft secret credentials`".to_owned(),
-            false => config.credentials.display().to_string(),
-        },
+        own_credentials: config.has_own_credentials.then_some(&machine.credentials),
+        is_root_operator: is_dev,
+        caller,
         key: &keys.first,
         ignored_keys: keys.credentials.ignored_keys(),
         origin: keys.origin,
@@ -104,7 +118,11 @@ pub(super) fn banner(
 }
 
 /// Where metadata is, and what to know about that.
-fn metadata_line(config: &ServerConfig, cluster: &Cluster) -> (String, Option<String>) {
+fn metadata_line(
+    config: &ServerConfig,
+    cluster: &Cluster,
+    caller: &LocalCaller,
+) -> (String, Option<String>) {
     let meta = config.meta.display();
     match (&cluster.store, &cluster.keeper) {
         (Store::Outside(_, url), _) => (url.clone(), None),
@@ -122,7 +140,8 @@ fn metadata_line(config: &ServerConfig, cluster: &Cluster) -> (String, Option<St
         _ => {
             let warning = format!(
                 "metadata has one replica. If {meta} is lost, so is every object,\nwhatever the redundancy of the data. \
-                 Keep it on your safest disk and back it up (undercroft meta backup)."
+                 Keep it on your safest disk and back it up with `{}`.",
+                caller.command("meta backup FILE")
             );
             (format!("{meta}, one replica (see below)"), Some(warning))
         }

@@ -4,6 +4,7 @@
 //! `services` that stand on the engines.
 
 mod accepted;
+mod description;
 mod dialect;
 mod engine;
 mod expiry;

@@ -11,6 +11,7 @@ use control::backups::ScheduleState;
 use control::health::HealthSource;
 use control::health::traffic::TrafficHistory;
 use control::one_address::OneAddress;
+use control::process::machine::MachineDescription;
 use control::{Control, Membership, MetadataStore};
 use host::clock::ClockCheck;
 use host::cluster::Cluster;
@@ -29,6 +30,7 @@ use quotas::TenantQuotas;
 use runtime::{Worker, Workers};
 use standby::LocalSite;
 use table_backups::TableBackups;
+use tenancy::Secret;
 use usage::{EngineInventory, Usage, UsageConfig};
 
 use super::{Start, VERSION};
@@ -54,6 +56,9 @@ pub(super) struct Offers {
     pub(super) one_address: Option<Arc<OneAddress>>,
     pub(super) site: LocalSite,
     pub(super) events: events::Events,
+    pub(super) tables: Option<tables::engine::Engine>,
+    pub(super) machine: MachineDescription,
+    pub(super) first_secret: Secret,
 }
 
 /// The background work that a machine has because of its peers.
@@ -105,7 +110,8 @@ pub(super) async fn take_part(
         known,
         mover,
     )
-    .with_devices(cluster.maker.devices().clone());
+    .with_devices(cluster.maker.devices().clone())
+    .with_tables(offers.tables);
     let machine = ServerProbe::new(followed.as_ref().map(|own| own.id), &offers.source);
     let usage = usage_handle(config, start, engine, writer.clone(), machine);
     let schedules = config.backups.schedules(&cluster.record).into_iter();
@@ -130,6 +136,8 @@ pub(super) async fn take_part(
         health: offers.source,
         node_status: teller.clone(),
         version: VERSION,
+        machine: offers.machine,
+        first_secret: offers.first_secret,
         drives: offers.orders,
         keyring: keyring.clone(),
         clock: clock_check(start),

@@ -32,7 +32,8 @@ use tenancy::Credentials;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::greeting::{announce, banner, data_facts, made, say};
+use super::description::describe;
+use super::greeting::{StartFacts, announce, banner, data_facts, made, say};
 use super::health::{health_check, health_source, with_shard_search};
 use super::peers::{Offers, events_handle, take_part};
 use super::records::prepare_records;
@@ -59,7 +60,7 @@ pub(super) async fn serve_engine(
     let (secrets, identities) =
         prepare_records(config, start, &mut keys, &engine, &workers).await?;
     let throttle = engine.throttle().clone();
-    let (tables, table_workers) = tables::engine(cluster, runtime, &secrets, throttle);
+    let (tables, table_workers) = tables::engine(config, cluster, runtime, &secrets, throttle);
     let (is_gateway, obstacle) =
         (start.has_role(Role::Gateway), console_obstacle(config, start).await);
     let listeners = early.bind_rest(config, is_gateway, tables.is_some(), obstacle).await?;
@@ -77,7 +78,9 @@ pub(super) async fn serve_engine(
         || OneAddress::new(cluster.kv.clone(), runtime.clock.clone(), secrets.writer.clone());
     let one_address = tables.is_some().then(switch);
     let is_one_address = tables::is_one_address(one_address.as_deref(), runtime).await;
-    let banner = banner(config, cluster, &keys, &listeners, data, &secrets, is_one_address);
+    let machine = describe(config, cluster.maker.files().paths(), &listeners)?;
+    let facts = StartFacts { data, is_one_address, machine: &machine };
+    let banner = banner(config, cluster, &keys, &listeners, &secrets, facts);
     let watch = drive_watch(config, cluster, sweeps.clone());
     let (files, access_keys) = (cluster.maker.files(), secrets.access_keys.clone());
     let token = admin_token::find(config.admin_token.clone(), files, &*runtime.entropy)?;
@@ -104,6 +107,9 @@ pub(super) async fn serve_engine(
         secrets,
         workers: workers.clone(),
         identities: identities.clone(),
+        tables: tables.clone(),
+        machine,
+        first_secret: keys.first.secret.clone(),
     };
     let (control, duties) = take_part(config, start, followed, &engine, &sweeps, offers).await?;
     workers.start(start.metrics.upkeep(control.traffic.clone()));
@@ -246,7 +252,7 @@ fn serve_commands(
     stopped: watch::Receiver<bool>,
 ) -> impl Future<Output = Option<RegistryEntry>> + use<> {
     let files = control.drives.files().clone();
-    let registered = running::register(files.paths(), listeners);
+    let registered = running::register(&control.machine, listeners);
     let in_registry = registered.as_ref().map(RegistryEntry::socket_dir);
     let is_dev = matches!(config.mode, Mode::Dev { .. });
     let directories = move || -> Vec<PathBuf> {

@@ -149,7 +149,7 @@ impl RedundancyReport {
                 let (class, geometry) = (&forecast.class, forecast.chosen?);
                 Some(format!(
                     "new objects of the class {class} ({geometry}) would not survive the loss of one {domain}: \
-                     choose more parity with `undercroft class set`"
+                     choose more parity with `undercroft class set NAME DATA+PARITY`"
                 ))
             }));
             let count = self.exposure[level].chosen;

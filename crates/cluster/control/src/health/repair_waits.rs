@@ -59,7 +59,7 @@ impl RepairCheck {
 
 /// What the backups have suffered. A finding concerns only the backups whose holds were placed before it.
 fn backup_note(waits: RepairWaits, oldest_hold: UnixMillis) -> Option<String> {
-    const ADVICE: &str = "make a new backup with `undercroft meta backup`";
+    const ADVICE: &str = "make a new backup with `undercroft meta backup FILE`";
     if waits.held_loss_at.is_some_and(|found_at| oldest_hold <= found_at) {
         return Some(format!(
             "some data of deleted, overwritten or re-encoded objects is lost, so a restore of an older backup may leave \

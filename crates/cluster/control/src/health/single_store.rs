@@ -20,7 +20,7 @@ impl HealthCheck for SingleStoreCheck {
         let is_gone = self.whereabouts.now().is_single()
             && on_thread("store-look", move || store.is_gone()).await.ok()?;
         let problem = format!(
-            "{} is gone, with the only copy of the metadata, so the next start will fail. Run `undercroft meta backup` \
+            "{} is gone, with the only copy of the metadata, so the next start will fail. Run `undercroft meta backup FILE` \
              while the server still runs, and mount that disk again",
             self.store.dir().display()
         );

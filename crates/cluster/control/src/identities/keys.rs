@@ -212,7 +212,7 @@ impl Operation for CreateUserKey {
         let created = scope.iam.create_key(&scope.actor, Some(&self.user), &self.label).await;
         let (info, new) = created.map_err(|error| match error {
             IamError::LimitExceeded(quota) => IdentityError::InUse(format!(
-                "{quota}; remove a key of {} with `undercroft key delete` first",
+                "{quota}; remove a key of {} with `undercroft key delete ID` first",
                 self.user
             )),
             other => other.into(),

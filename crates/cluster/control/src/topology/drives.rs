@@ -204,7 +204,7 @@ pub enum DrivesError {
     OnOtherNode(DriveId, NodeId),
     /// The server runs on a single store that a new disk would not have.
     #[error(
-        "drive {0} holds the only copy of the metadata. Nothing was changed: keep its disk, run `undercroft meta backup` \
+        "drive {0} holds the only copy of the metadata. Nothing was changed: keep its disk, run `undercroft meta backup FILE` \
          while the server still runs, and restore that backup onto the new disk, which must hold nothing else"
     )]
     HasStore(DriveId),
@@ -434,7 +434,7 @@ fn small_tiers_warning(control: &Control) -> Option<String> {
     (!small.is_empty()).then(|| {
         format!(
             "An object of {geometry} takes {} drives, and {small}: other tiers fill in. Add drives, or choose a narrower \
-             geometry with `undercroft class set`.",
+             geometry with `undercroft class set NAME DATA+PARITY`.",
             geometry.total()
         )
     })

@@ -34,6 +34,9 @@ pub struct RunningServer {
     /// The drives that it started with or was given since; absolute.
     #[serde(default)]
     pub drives: Vec<PathBuf>,
+    /// The directory of `dev`; absolute.
+    #[serde(default)]
+    pub dev_dir: Option<PathBuf>,
     /// A directory in the registry with another control socket, which depends on no drive.
     #[serde(skip)]
     pub socket_dir: PathBuf,
@@ -172,6 +175,7 @@ mod tests {
             is_tls: false,
             admin_variable: None,
             drives: vec!["/a".into()],
+            dev_dir: None,
             socket_dir: registry.dir.join(format!("{}.d", std::process::id())),
         };
         let mut entry = registry.register(&server).expect("registered");

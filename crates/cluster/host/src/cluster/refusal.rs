@@ -38,7 +38,7 @@ pub(crate) enum Refusal {
     #[error(
         "the metadata is of a cluster of several machines, and {} does not say that this is one of them. Nothing was \
          changed. Give the --meta of its last start, or bring back node.json and node.pem; if they are lost, take this \
-         node out on another machine (undercroft node remove --forced) and let it join with empty drives",
+         node out on another machine with `undercroft node remove ID --forced`, and let it join with empty drives",
         meta.display()
     )]
     NoNode {

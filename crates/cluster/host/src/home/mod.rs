@@ -146,11 +146,6 @@ impl MachineFiles {
         self.paths().file(name)
     }
 
-    /// Whether the home lacks the files of secrets, because they are sealed.
-    pub fn is_home_sealed(&self) -> bool {
-        self.content().key.is_some() && self.paths().is_on_a_drive(&self.paths().home)
-    }
-
     /// The text of the file `name`. Does not block.
     pub fn get(&self, name: &str) -> Option<Zeroizing<String>> {
         self.content().files.0.get(name).cloned().map(Zeroizing::new)

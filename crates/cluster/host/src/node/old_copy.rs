@@ -28,7 +28,7 @@ const OLD_COPY: &str = "this machine has started on an old copy of its drives, s
 
 const BEHIND_PEERS: &str = "this machine has started on an old copy of its drives, such as a snapshot: another machine \
      has read newer metadata than it holds. No request was served. Start it on its newest drives. If those are lost, restore \
-     a backup, or give up the later writes with `undercroft meta restore --force-from`: see docs/operate/restore.md";
+     a backup, or give up the later writes with `undercroft meta restore --force-from REPLICA`: see docs/operate/restore.md";
 
 impl Node {
     /// Fails if a peer has read a later revision than `kv` has now. It must precede the first write of this machine and of its

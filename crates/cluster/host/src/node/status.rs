@@ -17,6 +17,7 @@ use request_trace::{RequestTap, TooManyWatches, TracePage, TraceRead};
 use runtime::{Clock, Workers};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use tables::throughput::ThrottledTable;
 use types::{DriveId, NodeId, UnixMillis};
 
 use super::Node;
@@ -129,6 +130,9 @@ pub struct NodeStatus {
     /// The devices under its drives; empty before 0.5.
     #[serde(default)]
     devices: MachineDevices,
+    /// The limits of tables that have refused its clients lately; absent before 0.5.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub throttled_tables: Vec<ThrottledTable>,
 }
 
 impl NodeStatus {
@@ -199,6 +203,7 @@ pub struct StatusServer {
     pub mover: Arc<MoveFollower>,
     /// The clients' requests to this machine, for operators who trace them.
     pub requests: Arc<RequestTap>,
+    tables: Option<tables::engine::Engine>,
 }
 
 impl StatusServer {
@@ -216,13 +221,30 @@ impl StatusServer {
         let node = node.map(Arc::downgrade).unwrap_or_default();
         let mover = Arc::new(mover);
         let devices = OpenedDevices::default();
-        Self { node, workers, duty, engine, keyring, devices, records, mover, requests }
+        Self {
+            node,
+            workers,
+            duty,
+            engine,
+            keyring,
+            devices,
+            records,
+            mover,
+            requests,
+            tables: None,
+        }
     }
 
     /// Also reports the `devices` under this machine's drives.
     #[must_use]
     pub fn with_devices(self, devices: OpenedDevices) -> Self {
         Self { devices, ..self }
+    }
+
+    /// Also reports the throttling of `tables`, on a store that takes any.
+    #[must_use]
+    pub fn with_tables(self, tables: Option<tables::engine::Engine>) -> Self {
+        Self { tables, ..self }
     }
 
     /// The current status of this node.
@@ -246,6 +268,7 @@ impl StatusServer {
             connectivity: self.node.upgrade().map(|node| node.connectivity()),
             followed: self.node.upgrade().and_then(|node| node.followed_records()),
             devices: self.devices.current(),
+            throttled_tables: self.tables.iter().flat_map(|it| it.throttled_tables()).collect(),
         }
     }
 

@@ -25,7 +25,7 @@ const REMINDER: Duration = Duration::from_secs(10);
 const DISK_PATIENCE: Duration = Duration::from_secs(5);
 const OVERRULED: &str = "the restore that ran on this machine has no effect, because the cluster follows another one. To \
                          restore its backup, wait until this machine serves, stop all machines, and run `undercroft \
-                         meta restore` again";
+                         meta restore FILE` again";
 
 /// A restore has replaced the metadata that this process uses. The process must start again.
 #[derive(Debug, thiserror::Error)]
@@ -121,8 +121,9 @@ impl RestoreFence {
         {
             bail!(
                 "an older release replaced this machine's metadata while a restore was pending, and that restore would \
-                 discard it. Nothing was changed. Stop all machines and run `undercroft meta restore` here with this \
-                 release: --force-from DRIVE keeps the present replica, and a backup replaces it"
+                 discard it. Nothing was changed. Stop all machines and restore here with this release: \
+                 `undercroft meta restore --force-from DRIVE` keeps the present replica, and `undercroft meta restore \
+                 FILE` replaces it with a backup"
             );
         }
         if let Some(note) = note.as_mut().filter(|note| note.stage == RestoreStage::Applied) {

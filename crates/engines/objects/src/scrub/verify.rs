@@ -139,7 +139,10 @@ impl ScrubbedDrive {
         if next.is_none() {
             add(&figures.passes, 1);
             let (shards, damaged) = (tour.progress.shards, tour.progress.damaged);
-            tracing::info!(%drive, shards, damaged, "all of a drive was verified");
+            // The pass over a new drive takes no time and proves nothing.
+            if shards > 0 {
+                tracing::info!(%drive, shards, damaged, "the scrub has finished a pass over a drive");
+            }
         }
         Ok(slice.bytes)
     }

@@ -21,7 +21,7 @@ use crate::schema::order::ScanOrder;
 use crate::schema::place::{Counter, Places, collection, counter, counter_in, expiry, time_in};
 use crate::schema::table::Table;
 use crate::settings::Expiry;
-use crate::throughput::Buckets;
+use crate::throughput::{Buckets, ProvisionedCapacity};
 use crate::value::{Item, Value, item_size};
 
 /// What an index has of an item at most, as items count: of a larger one it has the keys, and the rest is read from the table. So all that is
@@ -41,6 +41,7 @@ pub(crate) struct CachedTable {
     pub(super) runtime: Runtime,
     /// What is left of its throughput: those of the same table have the same.
     pub(super) buckets: Arc<Buckets>,
+    pub(super) provisioned: ProvisionedCapacity,
     /// The latest writes at this revision that created their items.
     pub(super) new_items: Mutex<NewKeyRun>,
 }
@@ -63,6 +64,7 @@ impl CachedTable {
             tenant,
             runtime,
             buckets: Arc::default(),
+            provisioned: ProvisionedCapacity::default(),
             new_items: Mutex::default(),
         })
     }

@@ -56,6 +56,7 @@ use crate::settings::{
     Billing, Changes, Expiry, ExpiryChange, OnDemandChange, Settings, TAGS_MAX, Throughput, View,
 };
 use crate::spec::TableSpec;
+use crate::throughput::{ProvisionedCapacity, RecentRefusals};
 use crate::value::Item;
 use cached_table::CachedTable;
 use write_coalescer::WriteCoalescer;
@@ -121,11 +122,18 @@ struct Inner {
     /// When old transactions of accounts were forgotten.
     forgotten: Mutex<HashMap<AccountId, Quarter>>,
     growth_limit: OnceLock<Arc<dyn GrowthLimit>>,
+    provisioned: ProvisionedCapacity,
+    refusals: RecentRefusals,
 }
 
 impl Engine {
     /// Over the records of `config`.
     pub fn new(config: EngineConfig) -> Self {
+        Self::with_capacity_rule(config, ProvisionedCapacity::default())
+    }
+
+    /// As [`Self::new`], with a rule for the capacity of provisioned tables.
+    pub fn with_capacity_rule(config: EngineConfig, provisioned: ProvisionedCapacity) -> Self {
         Self {
             inner: Arc::new(Inner {
                 config,
@@ -133,6 +141,8 @@ impl Engine {
                 coalescer: Arc::default(),
                 forgotten: Mutex::default(),
                 growth_limit: OnceLock::new(),
+                provisioned,
+                refusals: RecentRefusals::default(),
             }),
         }
     }
@@ -421,6 +431,7 @@ impl Inner {
         let known = Arc::new(CachedTable {
             place: place.clone(),
             buckets: before.map(|before| before.buckets.clone()).unwrap_or_default(),
+            provisioned: self.provisioned,
             table,
             key,
             revision: found.revision,
@@ -431,7 +442,7 @@ impl Inner {
         });
         if all.len() >= KNOWN_MAX {
             // Not what was taken of bounded throughput, as long as there is room.
-            all.retain(|_, known| known.table.settings.has_bounds());
+            all.retain(|_, known| known.is_limited());
         }
         if all.len() >= KNOWN_MAX {
             all.clear();

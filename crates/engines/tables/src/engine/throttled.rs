@@ -4,14 +4,21 @@ use std::sync::Arc;
 
 use tenancy::TableRef;
 
-use super::Inner;
 use super::cached_table::CachedTable;
 use super::write::{Change, Mutation, Written};
+use super::{Engine, Inner};
 use crate::capacity::{Capacity, read};
 use crate::definition::{Definition, Index};
 use crate::error::{Failure, WriteError};
-use crate::throughput::Access;
+use crate::throughput::{Access, ProvisionedCapacity, Throttled, ThrottledTable};
 use crate::value::{Item, item_size};
+
+impl Engine {
+    /// The limits that have refused requests to this process in the last five minutes.
+    pub fn throttled_tables(&self) -> Vec<ThrottledTable> {
+        self.inner.refusals.list(self.inner.config.runtime.clock.monotonic())
+    }
+}
 
 impl Inner {
     /// What is known of a table that lets a request in. One that does not is looked at again: it may be another one by now.
@@ -25,12 +32,34 @@ impl Inner {
             return Ok(known);
         }
         let newest = self.read_table(place).await?;
-        admit(&newest)?;
+        admit(&newest).inspect_err(|failure| self.record_refusal(&newest, failure))?;
         Ok(newest)
+    }
+
+    /// Keeps a refusal by the throughput of `known` for the operators.
+    pub(super) fn record_refusal(&self, known: &CachedTable, failure: &Failure) {
+        let Failure::Throttled(Throttled { index, access, is_on_demand }) = failure else { return };
+        let units = known.table.settings.units_per_second(index.as_deref(), *access);
+        let limit = ThrottledTable {
+            tenant: known.place.owner,
+            table: known.place.name.clone(),
+            index: index.clone(),
+            access: *access,
+            units: units.unwrap_or_default(),
+            is_on_demand: *is_on_demand,
+        };
+        self.refusals.record(limit, self.config.runtime.clock.monotonic());
     }
 }
 
 impl CachedTable {
+    /// Whether this process holds the table to a throughput.
+    pub(super) fn is_limited(&self) -> bool {
+        let settings = &self.table.settings;
+        let is_enforced = self.provisioned == ProvisionedCapacity::Enforced;
+        settings.has_bounds() && (is_enforced || settings.is_on_demand())
+    }
+
     /// Lets a read in, if there is throughput left: of the table, or of the global index that it looks through.
     pub(super) fn admit_read(&self, index: Option<&str>) -> Result<(), Failure> {
         // A local index has none of its own.
@@ -58,7 +87,7 @@ impl CachedTable {
 
     /// Takes what a request turned out to need; it is reckoned only where there is a bound.
     pub(super) fn take(&self, access: Access, needed: impl FnOnce() -> Capacity) {
-        if self.table.settings.has_bounds() {
+        if self.is_limited() {
             let now = self.runtime.clock.monotonic();
             self.buckets.take(&self.table.settings, access, &needed(), now);
         }
@@ -85,7 +114,7 @@ impl CachedTable {
     }
 
     fn admit(&self, index: Option<&str>, access: Access) -> Result<(), Failure> {
-        if !self.table.settings.has_bounds() {
+        if !self.is_limited() {
             return Ok(());
         }
         let now = self.runtime.clock.monotonic();

@@ -336,7 +336,7 @@ impl Inner {
         for (place, known) in tables {
             if admit(place, known).is_err() {
                 *known = self.read_table(place).await?;
-                admit(place, known)?;
+                admit(place, known).inspect_err(|failure| self.record_refusal(known, failure))?;
             }
         }
         Ok(())

@@ -1,5 +1,6 @@
 //! The settings of common clients for a new key, ready to paste.
 
+use control::words::shell_word;
 use serde::Serialize;
 use serde_json::json;
 
@@ -60,14 +61,6 @@ s3 = session.client("s3", endpoint_url={s3}, config=config){}"#,
             tables.unwrap_or_default()
         )
     }
-}
-
-fn shell_word(text: &str) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"+-./:=_".contains(&byte);
-    if text.bytes().all(is_plain) {
-        return text.to_owned();
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 #[cfg(test)]

@@ -5,8 +5,8 @@ use std::time::Duration;
 use runtime::SimClock;
 
 use super::*;
-use crate::settings::{Billing, Throughput};
-use crate::throughput::{Access, Throttled};
+use crate::settings::{Billing, OnDemandLimit, Throughput};
+use crate::throughput::{Access, ProvisionedCapacity, Throttled};
 use crate::value::item_size;
 
 fn song(sk: u64, bytes: usize) -> Item {
@@ -39,7 +39,11 @@ async fn a_table_waits_when_its_throughput_is_used_up() {
     // 350 KB in the table, and as much in its local index.
     assert_eq!(put(song(1, 350 << 10)).await, None);
     let of_table = Some(throttled(Access::Write, None));
+    assert_eq!(bench.engine.throttled_tables(), []);
     assert_eq!(put(song(2, 1)).await, of_table);
+    let reported = bench.engine.throttled_tables();
+    let [limit] = reported.as_slice() else { panic!("{reported:?}") };
+    assert_eq!((limit.table.as_str(), limit.access, limit.units), ("music", Access::Write, 2));
     // Whoever changes something else about the table gets no fresh bucket.
     let tags = BTreeMap::from([("a".to_owned(), Some("b".to_owned()))]);
     let changes = Changes { tags, ..Changes::default() };
@@ -60,6 +64,34 @@ async fn a_table_waits_when_its_throughput_is_used_up() {
     // The index has throughput of its own.
     let condition = KeyCondition { partition: vec![number(1)], equal: vec![], sort: None };
     assert_eq!(bench.found(Some("all_a"), &condition, false, None).await.len(), 2);
+    assert_eq!(bench.engine.throttled_tables().len(), 2);
+    clock.advance(Duration::from_secs(300));
+    assert_eq!(bench.engine.throttled_tables(), []);
+}
+
+#[tokio::test]
+async fn ignored_capacity_is_stored_and_only_the_maximum_on_demand_holds() {
+    let mut bench = Bench::with_clock(Arc::new(SimClock::default())).await;
+    let config = bench.engine.inner.config.clone();
+    bench.engine = Engine::with_capacity_rule(config, ProvisionedCapacity::Ignored);
+    let throughput = Throughput { reads: 1, writes: 1 };
+    let provisioned = Settings {
+        billing: Billing::Provisioned(throughput),
+        index_throughput: BTreeMap::from([("all_a".to_owned(), throughput)]),
+        ..Settings::default()
+    };
+    let on_demand_limit = OnDemandLimit { reads: None, writes: Some(1) };
+    let capped = Settings { on_demand_limit, ..Settings::default() };
+    for (name, settings, is_served) in [("free", provisioned, true), ("capped", capped, false)] {
+        let billing = settings.billing;
+        let made = bench.engine.create_table(bench.may(name), &indexed(), settings, None).await;
+        assert_eq!(made.expect("it is made").table.settings.billing, billing);
+        let put = async |item| bench.engine.put_item(bench.may(name), item, None).await.is_ok();
+        assert!(put(song(1, 350 << 10)).await);
+        assert_eq!(put(song(2, 1)).await, is_served, "{name}");
+    }
+    let reported = bench.engine.throttled_tables();
+    assert!(matches!(reported.as_slice(), [limit] if limit.is_on_demand), "{reported:?}");
 }
 
 #[tokio::test]

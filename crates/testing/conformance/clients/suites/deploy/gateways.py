@@ -80,7 +80,7 @@ class GatewayPools(ProcessCase):
         first.kill()
         self.until_pool_is(nodes[0], second)
         self.assertEqual(second.s3().get_object(Bucket="kept", Key="k")["Body"].read(), CONTENT)
-        self.assertNotIn("asks for a sweep", first.log())
+        self.assertNotIn("a background sweep", first.log())
         self.until("a healthy cluster", lambda: second.operate("status").returncode == 0)
 
     def test_the_stack_replaces_crashed_gateways_and_survives_a_node(self) -> None:

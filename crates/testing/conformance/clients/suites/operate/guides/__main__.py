@@ -49,7 +49,7 @@ def getting_started(page: Page, cluster: Cluster) -> None:
     shell.machine.stop()
     shell.enter(page.commands("Lose two drives", 6))
     key = printed_key(shell.enter(page.commands("Serve from real disks", 1, 2, 3)))
-    shell.enter(page.commands("Serve from real disks", 4), **key)
+    shell.enter(page.commands("Serve from real disks", 4, 5), **key)
 
 
 def replace(page: Page, cluster: Cluster) -> None:
