@@ -11,6 +11,7 @@
 pub mod clock;
 pub mod cluster;
 mod detached;
+pub mod devices;
 pub mod ephemeral;
 pub mod forming;
 pub mod holders;

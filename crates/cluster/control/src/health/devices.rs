@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use host::cluster::{DriveDevice, MachineDevices};
+use host::devices::{DriveDevice, MachineDevices};
 use net::DriveState;
 use placement::Tolerance;
 use schemars::JsonSchema;

@@ -5,7 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use futures::future::join_all;
-use host::cluster::{Cluster, MachineDevices, OpenedDevices, Places, is_unverified};
+use host::cluster::{Cluster, Places, is_unverified};
+use host::devices::{MachineDevices, OpenedDevices};
 use host::holders::CopyHolders;
 use host::keyring::KeyringFiles;
 use host::latest::{Known, Latest};

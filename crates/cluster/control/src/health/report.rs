@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use host::cluster::MachineDevices;
+use host::devices::MachineDevices;
 use kv::{MemberState, MemberStatus};
 use net::DriveState;
 use runtime::WorkerState;

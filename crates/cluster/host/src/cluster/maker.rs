@@ -12,11 +12,11 @@ use shards::{Identity, OpenError, Store, StoreOptions};
 use tokio::sync::oneshot;
 use types::{DriveId, NodeId, RefillId};
 
-use super::devices::OpenedDevices;
 use super::mounts;
 use super::remade::Remade;
 use super::survey::{Found, look_at, not_mounted};
 use crate::detached::on_thread;
+use crate::devices::OpenedDevices;
 use crate::home::MachineFiles;
 
 /// Whether the drive with this mark only lacks the proof that it is current, and is not known to have lost a shard.
@@ -183,7 +183,7 @@ impl Maker {
         let store = Store::open(disk, runtime, path, self.options.clone())?;
         let identity = store.drive_identity();
         self.made().entry(identity.drive).and_modify(|opens| *opens += 1);
-        self.devices.record(&*self.disk, identity.drive, path);
+        self.devices.record(&*self.disk, identity.drive, mounts::device_name(&*self.disk, path));
         if identity.cluster == self.cluster && self.remade.is_former(identity) {
             tracing::warn!(
                 drive = %identity.drive,

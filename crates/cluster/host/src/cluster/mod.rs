@@ -6,7 +6,6 @@
 //!
 //! Not here: supervising drives while the process runs ([`crate::watch`]).
 
-mod devices;
 mod keyring_files;
 mod machine_files;
 mod maker;
@@ -46,7 +45,6 @@ use shards::{OpenError, Store, StoreOptions};
 use types::{AccountId, DriveId, NodeId, SessionId};
 
 pub use crate::detached::on_thread;
-pub use devices::{DriveDevice, MachineDevices, OpenedDevices};
 pub use machine_files::{CopyKeeper, metadata_directory};
 pub(crate) use maker::Maker;
 pub use maker::is_unverified;

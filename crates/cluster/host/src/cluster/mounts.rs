@@ -91,6 +91,12 @@ pub(super) fn unmounted(disk: &dyn Disk, path: &Path) -> Option<PathBuf> {
     missing_mount(&listed, &mounted, &path)
 }
 
+/// [`disk_of`] the file system of `path`; `None` where the system does not say.
+pub(super) fn device_name(disk: &dyn Disk, path: &Path) -> Option<String> {
+    let device = disk.device(path).ok()??;
+    Some(disk_of(disk, mount_of(disk, path).as_ref(), device))
+}
+
 /// Drives of which several are on one disk or pool, which is lost as a whole.
 pub(super) fn shared<'a>(
     disk: &dyn Disk,
@@ -98,11 +104,8 @@ pub(super) fn shared<'a>(
 ) -> Vec<Vec<&'a Path>> {
     let mut by_device: BTreeMap<String, Vec<&Path>> = BTreeMap::new();
     for path in drives {
-        if let Ok(Some(device)) = disk.device(path) {
-            by_device
-                .entry(disk_of(disk, mount_of(disk, path).as_ref(), device))
-                .or_default()
-                .push(path);
+        if let Some(name) = device_name(disk, path) {
+            by_device.entry(name).or_default().push(path);
         }
     }
     by_device.into_values().filter(|drives| drives.len() > 1).collect()

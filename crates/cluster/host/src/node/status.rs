@@ -26,7 +26,7 @@ use super::directory::Directory;
 use super::peer_knowledge::FollowedRecords;
 use super::upkeep_lease::UpkeepLease;
 use super::worker_status::WorkerStatus;
-use crate::cluster::{MachineDevices, OpenedDevices};
+use crate::devices::{MachineDevices, OpenedDevices};
 use crate::holders::CopyHolders;
 use crate::keyring::{KeyringFiles, OtherMachines};
 use crate::metadata::SessionOwner;

@@ -8,7 +8,6 @@ use runtime::disk::Disk;
 use serde::{Deserialize, Serialize};
 use types::DriveId;
 
-use super::mounts::{disk_of, mount_of};
 use crate::system_files::read;
 
 /// A random id of the running kernel, which all its containers share.
@@ -42,13 +41,12 @@ impl OpenedDevices {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Looks up the device of a drive that has just opened at `path`. Blocks.
-    pub(super) fn record(&self, disk: &dyn Disk, drive: DriveId, path: &Path) {
-        let Ok(Some(number)) = disk.device(path) else {
+    /// Records the `name` of the device under a drive that has just opened; `None` if it is unknown. Blocks.
+    pub(crate) fn record(&self, disk: &dyn Disk, drive: DriveId, name: Option<String>) {
+        let Some(name) = name else {
             self.0.lock().unwrap_or_else(PoisonError::into_inner).drives.remove(&drive);
             return;
         };
-        let name = disk_of(disk, mount_of(disk, path).as_ref(), number);
         let boot_id = read(disk, Path::new(BOOT_ID)).unwrap_or_default();
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         known.host = Some(boot_id.trim().to_owned()).filter(|id| !id.is_empty());
@@ -56,7 +54,7 @@ impl OpenedDevices {
     }
 }
 
-/// [`disk_of`] gives a number or a path if it finds no block device, as for NFS, tmpfs and overlays. It stops at a loop
+/// `disk_of` gives a number or a path if it finds no block device, as for NFS, tmpfs and overlays. It stops at a loop
 /// device, and at a volume that spans several disks.
 fn is_physical(name: &str) -> bool {
     let is_virtual = name.starts_with("loop") || name.starts_with("dm-");
@@ -80,19 +78,15 @@ mod tests {
     }
 
     #[test]
-    fn two_directories_of_one_file_system_have_one_device() {
-        let home = tempfile::tempdir().expect("a directory");
+    fn a_drive_has_the_device_of_its_last_opening() {
         let devices = OpenedDevices::default();
-        let ids = [DriveId::new(1), DriveId::new(2)];
-        for id in ids {
-            let path = home.path().join(id.to_string());
-            RealDisk.create_dir_all(&path).expect("made");
-            devices.record(&RealDisk, id, &path);
-        }
+        let drive = DriveId::new(1);
+        devices.record(&RealDisk, drive, Some("sda".to_owned()));
+        devices.record(&RealDisk, drive, Some("0:7".to_owned()));
         let MachineDevices { host, drives } = devices.current();
-        assert_eq!(drives[&ids[0]], drives[&ids[1]]);
+        assert_eq!(drives[&drive], DriveDevice { name: "0:7".to_owned(), is_physical: false });
         assert!(host.is_some());
-        devices.record(&RealDisk, ids[0], &home.path().join("absent"));
-        assert!(!devices.current().drives.contains_key(&ids[0]));
+        devices.record(&RealDisk, drive, None);
+        assert!(devices.current().drives.is_empty());
     }
 }
