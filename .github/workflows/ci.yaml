@@ -36,7 +36,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests mount loop devices and create network namespaces.
       options: --privileged --init --volume /dev:/dev
     steps:

@@ -133,7 +133,7 @@ impl EventsFace {
             return Err(front::BodyError::TooLong.into());
         }
         // A long poll keeps its small input for a long time, and must not keep the memory from senders.
-        let _memory = Some(memory).filter(|_| body.len() > SMALL_BODY_MAX_BYTES);
+        let _memory = (body.len() > SMALL_BODY_MAX_BYTES).then_some(memory);
         drop(body);
         let operation = find_operation(service, &name)?;
         exchange.set_operation(operation);

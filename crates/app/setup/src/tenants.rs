@@ -41,7 +41,7 @@ impl SetupPlanner<'_> {
         file: &'f SetupFile,
     ) -> StepResult<Vec<FileTenant<'f>>> {
         let others = file.tenants.iter().map(|(label, setup)| (Some(label), setup));
-        let root = Some((None, &file.root)).filter(|_| file.root != TenantSetup::default());
+        let root = (file.root != TenantSetup::default()).then_some((None, &file.root));
         let declared = Vec::from_iter(root.into_iter().chain(others));
         // Read before the tenants: one that another machine creates meanwhile must not count as removed.
         let history = SetupHistory::read(self.control).await?;

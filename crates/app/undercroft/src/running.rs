@@ -41,7 +41,7 @@ pub(crate) async fn follow_drives(
     entry: Option<&mut RegistryEntry>,
     control: Arc<Control>,
 ) -> Infallible {
-    let Some(entry) = entry else { return std::future::pending().await };
+    let Some(entry) = entry else { std::future::pending::<!>().await };
     let files = control.drives.files();
     loop {
         let in_drives = files.directories().into_iter().filter(|dir| *dir != files.paths().home);

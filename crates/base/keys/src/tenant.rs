@@ -154,7 +154,7 @@ pub fn generation_of(sealed: &[u8]) -> Result<Generation, OpenError> {
 fn derive(tenant: AccountId, parts: [&Part; 3]) -> Zeroizing<[u8; SECRET_BYTES]> {
     let mut secrets = Zeroizing::new([0; 3 * SECRET_BYTES]);
     let mut context = tenant.get().to_be_bytes().to_vec();
-    for (part, room) in parts.iter().zip(secrets.chunks_exact_mut(SECRET_BYTES)) {
+    for (part, room) in parts.iter().zip(secrets.as_chunks_mut::<SECRET_BYTES>().0) {
         room.copy_from_slice(part.expose());
         context.extend(part.id().to_bytes());
     }

@@ -88,7 +88,7 @@ fn datagram(line: &str) -> Vec<u8> {
         match field.split_once('=').filter(|(_, value)| value.contains(NEWLINE)) {
             // A value of several lines follows its length.
             Some((name, value)) => {
-                bytes.extend(name.bytes().chain([b'\n']).chain((value.len() as u64).to_le_bytes()));
+                bytes.extend(name.bytes().chain(*b"\n").chain((value.len() as u64).to_le_bytes()));
                 bytes.extend(value.replace(NEWLINE, "\n").bytes());
             }
             None => bytes.extend(field.bytes()),

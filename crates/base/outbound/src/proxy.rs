@@ -35,7 +35,7 @@ impl ProxyRules {
         // The library knows no `*.domain`, and applies `*` only to names.
         let exempt = read("NO_PROXY").replace("*.", ".");
         let is_off = exempt.split(',').any(|entry| entry.trim() == "*");
-        Ok(Self((!is_off).then(|| Arc::new(matcher.no(exempt).build()))))
+        Ok(Self((!is_off).then(|| Arc::new(matcher.no(exempt).build_lossy()))))
     }
 
     /// The proxy for `uri`, whose server is `target`. A proxy would take a local address for its own.
@@ -50,7 +50,8 @@ impl ProxyRules {
 
 /// The library skips a malformed URL in silence, and takes the part of a password before a `/` for the port.
 fn is_usable(url: &str) -> bool {
-    let found = Matcher::builder().http(url).build().intercept(&Uri::from_static("http://any"));
+    let found =
+        Matcher::builder().http(url).build_lossy().intercept(&Uri::from_static("http://any"));
     let after_host = url.split_once("://").map_or(url, |(_, rest)| rest).trim_end_matches('/');
     found.and_then(chosen).is_some() && !after_host.contains(['/', '?', '#'])
 }

@@ -89,48 +89,59 @@ macro_rules! hex_id {
 
 hex_id!(
     /// A bucket, for as long as it exists; a new bucket of the same name has another id. Random.
-    BucketId(u64), 8
+    BucketId(u64),
+    8
 );
 hex_id!(
     /// A table, for as long as it exists; a new table of the same name has another id. Random.
-    TableId(u64), 8
+    TableId(u64),
+    8
 );
 hex_id!(
     /// One writer session of one process: the fence of collection. Random, never reused.
-    SessionId(u64), 8
+    SessionId(u64),
+    8
 );
 hex_id!(
     /// One physical copy of one shard. Random; it stands in the shard's header, in the blob record and in
     /// every delete, so that a late delete can never remove a copy that has since moved back.
-    CopyId(u64), 8
+    CopyId(u64),
+    8
 );
 hex_id!(
     /// A drive. Random, written into the drive's identity file when it is first used.
-    DriveId(u64), 8
+    DriveId(u64),
+    8
 );
 hex_id!(
     /// One refill of a drive that was lost and made again, empty. Random.
-    RefillId(u64), 8
+    RefillId(u64),
+    8
 );
 hex_id!(
     /// A cluster. Random; every drive repeats it.
-    ClusterId(u128), 16
+    ClusterId(u128),
+    16
 );
 hex_id!(
     /// A token that lets one host join the cluster. Random, and no secret by itself.
-    JoinTokenId(u64), 8
+    JoinTokenId(u64),
+    8
 );
 hex_id!(
     /// A node (a process that owns drives).
-    NodeId(u64), 8
+    NodeId(u64),
+    8
 );
 hex_id!(
     /// A multipart upload, and for ever after the part set that it made. Random.
-    UploadId(u128), 16
+    UploadId(u128),
+    16
 );
 hex_id!(
     /// One version of one object: fresh for every write, including copies. It owns references. Random.
-    VersionId(u128), 16
+    VersionId(u128),
+    16
 );
 
 /// A blob: the writer session that made it, and its number within that session.

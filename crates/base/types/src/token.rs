@@ -12,13 +12,11 @@ impl Token {
     /// The token of `bytes`: MurmurHash3_x86_32 with seed 0 (Austin Appleby, public domain, SMHasher).
     pub fn of(bytes: &[u8]) -> Self {
         let mut hash: u32 = 0;
-        let mut chunks = bytes.chunks_exact(4);
-        for chunk in &mut chunks {
-            let word = chunk.iter().rev().fold(0u32, |word, &byte| (word << 8) | u32::from(byte));
-            hash = (hash ^ scramble(word)).rotate_left(13);
+        let (words, tail) = bytes.as_chunks();
+        for word in words {
+            hash = (hash ^ scramble(u32::from_le_bytes(*word))).rotate_left(13);
             hash = hash.wrapping_mul(5).wrapping_add(0xe654_6b64);
         }
-        let tail = chunks.remainder();
         if !tail.is_empty() {
             hash ^=
                 scramble(tail.iter().rev().fold(0u32, |word, &byte| (word << 8) | u32::from(byte)));

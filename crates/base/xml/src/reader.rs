@@ -3,8 +3,9 @@
 //! The reader bounds the depth, and the caller bounds the length. It takes text, entities and CDATA as they are (keys
 //! may begin or end with spaces), ignores attributes, namespaces and comments, and refuses document type definitions.
 
-use quick_xml::Reader;
-use quick_xml::events::Event;
+use quick_xml::escape::{EscapeError, ParseCharRefError};
+use quick_xml::events::{BytesRef, Event};
+use quick_xml::{Error, Reader};
 
 use crate::Element;
 
@@ -36,37 +37,21 @@ impl Element {
                     if done.is_some() || open.len() == depth_max {
                         return Err(Malformed);
                     }
-                    open.push(Self::named(start.local_name().as_ref())?);
+                    open.push(Self::named(start.local_name().as_ref()));
                 }
                 Event::Empty(start) => {
-                    let element = Self::named(start.local_name().as_ref())?;
+                    let element = Self::named(start.local_name().as_ref());
                     Self::attach(&mut open, &mut done, element)?;
                 }
                 Event::End(_) => {
                     let element = open.pop().ok_or(Malformed)?;
                     Self::attach(&mut open, &mut done, element)?;
                 }
-                Event::Text(text) => {
-                    let text = std::str::from_utf8(text.as_ref()).map_err(|_| Malformed)?;
-                    Self::append(&mut open, text)?;
-                }
-                Event::CData(text) => {
-                    let text = std::str::from_utf8(text.as_ref()).map_err(|_| Malformed)?;
-                    Self::append(&mut open, text)?;
-                }
+                Event::Text(text) => Self::append(&mut open, text.as_ref())?,
+                Event::CData(text) => Self::append(&mut open, text.as_ref())?,
                 Event::GeneralRef(reference) => {
-                    let text = match reference.resolve_char_ref().map_err(|_| Malformed)? {
-                        Some(c) => c.to_string(),
-                        None => match reference.as_ref() {
-                            b"amp" => "&".to_owned(),
-                            b"lt" => "<".to_owned(),
-                            b"gt" => ">".to_owned(),
-                            b"quot" => "\"".to_owned(),
-                            b"apos" => "'".to_owned(),
-                            _ => return Err(Malformed),
-                        },
-                    };
-                    Self::append(&mut open, &text)?;
+                    let character = resolve(&reference).ok_or(Malformed)?;
+                    Self::append(&mut open, character.encode_utf8(&mut [0; 4]))?;
                 }
                 Event::DocType(_) => return Err(Malformed),
                 Event::Decl(_) | Event::PI(_) | Event::Comment(_) => {}
@@ -76,9 +61,8 @@ impl Element {
         done.filter(|_| open.is_empty()).ok_or(Malformed)
     }
 
-    fn named(name: &[u8]) -> Result<Self, Malformed> {
-        let name = std::str::from_utf8(name).map_err(|_| Malformed)?;
-        Ok(Self { name: name.to_owned(), ..Self::default() })
+    fn named(name: &str) -> Self {
+        Self { name: name.to_owned(), ..Self::default() }
     }
 
     fn attach(
@@ -101,6 +85,26 @@ impl Element {
             None => return Err(Malformed),
         }
         Ok(())
+    }
+}
+
+/// The character of a reference or a predefined entity.
+fn resolve(reference: &BytesRef<'_>) -> Option<char> {
+    match reference.resolve_char_ref() {
+        Ok(Some(character)) => Some(character),
+        Ok(None) => match reference.as_ref() {
+            "amp" => Some('&'),
+            "lt" => Some('<'),
+            "gt" => Some('>'),
+            "quot" => Some('"'),
+            "apos" => Some('\''),
+            _ => None,
+        },
+        // XML forbids these two, but a key may have them, and DeleteObjects must be able to name it.
+        Err(Error::Escape(EscapeError::InvalidCharRef(ParseCharRefError::IllegalCharacter(
+            code @ (0xFFFE | 0xFFFF),
+        )))) => char::from_u32(code),
+        Err(_) => None,
     }
 }
 
@@ -142,9 +146,9 @@ mod tests {
 
     #[test]
     fn entities_character_references_and_cdata() {
-        let document = b"<r><k>&#x1F980;&#129408;&amp;<![CDATA[<x>]]>&#10;</k></r>";
+        let document = b"<r><k>&#x1F980;&#129408;&amp;<![CDATA[<x>]]>&#10;&#xFFFF;</k></r>";
         let root = Element::parse(document, "r").expect("well-formed");
-        assert_eq!(root.only("k"), Ok(Some("🦀🦀&<x>\n")));
+        assert_eq!(root.only("k"), Ok(Some("🦀🦀&<x>\n\u{ffff}")));
     }
 
     #[test]

@@ -39,9 +39,9 @@ pub fn root_element(body: &[u8]) -> Option<String> {
     loop {
         match reader.read_event().ok()? {
             Event::Start(tag) | Event::Empty(tag) => {
-                return String::from_utf8(tag.local_name().as_ref().to_vec()).ok();
+                return Some(tag.local_name().as_ref().to_owned());
             }
-            Event::Text(text) if text.iter().all(u8::is_ascii_whitespace) => {}
+            Event::Text(text) if text.trim_ascii().is_empty() => {}
             Event::Decl(_) | Event::Comment(_) | Event::PI(_) => {}
             _ => return None,
         }

@@ -138,17 +138,16 @@ fn parse_page(body: &[u8]) -> Option<RemotePage> {
         reader.read_to_end(tag.name()).ok()?;
         let element = body.get(begin..usize::try_from(reader.buffer_position()).ok()?)?;
         match tag.name().as_ref() {
-            b"Contents" => {
+            "Contents" => {
                 versions.push(RemoteVersion { is_latest: true, ..parse_xml(element).ok()? })
             }
-            b"Version" => versions.push(parse_xml::<RemoteVersion>(element).ok()?),
-            b"DeleteMarker" => {
+            "Version" => versions.push(parse_xml::<RemoteVersion>(element).ok()?),
+            "DeleteMarker" => {
                 versions.push(RemoteVersion { is_marker: true, ..parse_xml(element).ok()? })
             }
-            name => drop(fields.insert(
-                String::from_utf8_lossy(name).into_owned(),
-                parse_xml::<String>(element).unwrap_or_default(),
-            )),
+            name => drop(
+                fields.insert(name.to_owned(), parse_xml::<String>(element).unwrap_or_default()),
+            ),
         }
     }
     let is_encoded = fields.get("EncodingType").is_some_and(|it| it == "url");

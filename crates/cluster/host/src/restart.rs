@@ -246,7 +246,7 @@ async fn examine(maker: &Maker, store: Arc<Store>, last: LastStop) -> DriveProof
                 Some(Some(proof)) => return proof,
                 Some(None) => {}
                 // A matching count must not remove a mark that the drive had before.
-                None => late_stop = Some(stop).filter(|_| store.status().refill.is_none()),
+                None => late_stop = store.status().refill.is_none().then_some(stop),
             }
         }
         LastStop::NeverRan => {

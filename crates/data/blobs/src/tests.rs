@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::{StreamExt, TryStreamExt};
+use futures::TryStreamExt;
 use parking_lot::Mutex;
 use placement::{Drive, DriveRole, DriveTier};
 use runtime::{Entropy as _, Runtime, SimClock, SimEntropy};

@@ -185,8 +185,8 @@ impl Drive {
     /// A shard that [`Drive::count`] counted is gone.
     pub(crate) fn uncount(&self, bytes: u64) {
         let less = |by: u64| move |n: u64| Some(n.saturating_sub(by));
-        let _ = self.used_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less(bytes));
-        let _ = self.shards.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less(1));
+        let _ = self.used_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, less(bytes));
+        let _ = self.shards.try_update(Ordering::Relaxed, Ordering::Relaxed, less(1));
     }
 
     /// No request is served from now on.

@@ -55,13 +55,13 @@ pub(crate) fn unpack(packed: &[u8]) -> Option<Vec<CopyPlace>> {
     if !packed.len().is_multiple_of(COPY_LEN) {
         return None;
     }
-    let place = |packed: &[u8]| {
+    let place = |packed: &[u8; COPY_LEN]| {
         let (&index, ids) = packed.split_first()?;
         let (drive, copy) = ids.split_at_checked(DriveId::LEN)?;
         let (drive, copy) = (DriveId::from_slice(drive)?, CopyId::from_slice(copy)?);
         Some(CopyPlace { index, drive, copy })
     };
-    packed.chunks_exact(COPY_LEN).map(place).collect()
+    packed.as_chunks().0.iter().map(place).collect()
 }
 
 /// The message.

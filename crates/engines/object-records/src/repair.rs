@@ -113,7 +113,7 @@ fn pack(copies: &[Missed]) -> Vec<u8> {
 }
 
 fn unpack(packed: &[u8]) -> Option<Vec<Missed>> {
-    let one = |packed: &[u8]| {
+    let one = |packed: &[u8; MISSED_LEN]| {
         let (&index, rest) = packed.split_first()?;
         let (&fault, copy) = rest.split_last()?;
         let fault = match fault {
@@ -127,7 +127,7 @@ fn unpack(packed: &[u8]) -> Option<Vec<Missed>> {
     if !packed.len().is_multiple_of(MISSED_LEN) {
         return None;
     }
-    packed.chunks_exact(MISSED_LEN).map(one).collect()
+    packed.as_chunks().0.iter().map(one).collect()
 }
 
 impl Record for Repair {

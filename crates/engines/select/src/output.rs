@@ -47,7 +47,7 @@ impl<'a> RecordWriter<'a> {
             return Err(SelectError::too_long("a record of the result"));
         }
         match self.format {
-            OutputFormat::Json(after) => self.bytes.extend([b'}'].iter().chain(after.as_bytes())),
+            OutputFormat::Json(after) => self.bytes.extend(b"}".iter().chain(after.as_bytes())),
             OutputFormat::Csv(dialect, _) => {
                 self.bytes.extend(dialect.row.as_deref().unwrap_or("\n").as_bytes())
             }

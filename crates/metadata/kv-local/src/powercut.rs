@@ -135,7 +135,9 @@ impl Ack {
             Self::Ended(revision) => (3, 0, revision.0),
         };
         let mut bytes = [0; 24];
-        for (place, number) in bytes.chunks_exact_mut(8).zip([tag, sequence, revision]) {
+        for (place, number) in
+            bytes.as_chunks_mut::<8>().0.iter_mut().zip([tag, sequence, revision])
+        {
             place.copy_from_slice(&number.to_be_bytes());
         }
         bytes

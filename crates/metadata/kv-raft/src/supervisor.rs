@@ -461,7 +461,7 @@ impl Supervisor {
         if picture.has_faster_successor() {
             picture.is_handover_due = now >= since + HANDOVER_AFTER;
             // After an attempt the wait begins again.
-            self.outpaced_since = Some(since).filter(|_| !picture.is_handover_due);
+            self.outpaced_since = (!picture.is_handover_due).then_some(since);
         }
         Some(picture)
     }

@@ -95,7 +95,7 @@ struct LossySnapshot {
 impl LossySnapshot {
     fn count<T>(&self, result: Result<T, KvError>) -> Result<T, KvError> {
         let down = |left: u32| left.checked_sub(1);
-        match self.countdown.fetch_update(Ordering::Relaxed, Ordering::Relaxed, down) {
+        match self.countdown.try_update(Ordering::Relaxed, Ordering::Relaxed, down) {
             Ok(1) => Err(KvError::SnapshotExpired),
             _ => result,
         }

@@ -125,7 +125,7 @@ impl TableBackups {
         self.tables.load_items(&transfer.table, &piece.items).await?;
         transfer.items += piece.items.len() as u64;
         transfer.bytes += piece.bytes as u64;
-        let etag = Some(etag).filter(|_| !piece.is_last);
+        let etag = (!piece.is_last).then_some(etag);
         transfer.stage = TransferStage::import_at(Some(key), etag, piece.end);
         if !piece.is_last {
             self.open_files

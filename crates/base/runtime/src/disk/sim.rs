@@ -326,7 +326,7 @@ impl Shared {
     /// Takes `bytes` of room, or fails with `StorageFull`.
     fn allocate(&self, bytes: u64) -> io::Result<()> {
         self.used
-            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |used| {
+            .try_update(Ordering::SeqCst, Ordering::SeqCst, |used| {
                 used.checked_add(bytes).filter(|&sum| sum <= self.capacity)
             })
             .map(|_| ())
@@ -334,7 +334,7 @@ impl Shared {
     }
 
     fn release(&self, bytes: u64) {
-        let _ = self.used.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |used| {
+        let _ = self.used.try_update(Ordering::SeqCst, Ordering::SeqCst, |used| {
             Some(used.saturating_sub(bytes))
         });
     }

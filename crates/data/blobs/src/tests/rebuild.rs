@@ -1,7 +1,5 @@
 //! Shards made again are the shards that there were; and what no record will name is known to be void.
 
-use net::ShardTransport as _;
-
 use super::drives::Faults;
 use super::*;
 

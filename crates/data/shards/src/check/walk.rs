@@ -54,6 +54,7 @@ pub(super) fn step(
 /// The next place where a record may begin, or the end of what is in memory.
 fn next_magic(window: &Window<'_>, at: u64) -> u64 {
     let bytes = window.rest(at);
-    let steps = bytes.chunks_exact(8).position(|chunk| chunk.starts_with(&codec::RECORD_MAGIC));
+    let steps =
+        bytes.as_chunks::<8>().0.iter().position(|chunk| chunk.starts_with(&codec::RECORD_MAGIC));
     at + steps.unwrap_or(bytes.len() / 8) as u64 * 8
 }

@@ -158,7 +158,8 @@ fn next_magic(window: &mut Window<'_>, at: u64) -> io::Result<u64> {
     }
     window.get(at, RECORD_HEADER_BYTES)?;
     let bytes = window.rest(at);
-    let steps = bytes.chunks_exact(8).position(|chunk| chunk.starts_with(&codec::RECORD_MAGIC));
+    let steps =
+        bytes.as_chunks::<8>().0.iter().position(|chunk| chunk.starts_with(&codec::RECORD_MAGIC));
     Ok(at + steps.unwrap_or(bytes.len() / 8) as u64 * 8)
 }
 

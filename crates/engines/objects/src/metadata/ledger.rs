@@ -226,7 +226,7 @@ impl Ledger {
             is_head = head_id < id;
             match (is_head, head.version.name(), name) {
                 (true, VersionName::Null, _) => null_version = Some(head_id),
-                (_, _, VersionName::Null) => null_version = Some(id).filter(|_| !is_head),
+                (_, _, VersionName::Null) => null_version = (!is_head).then_some(id),
                 // A removed null version may return under its id as its name.
                 _ => null_version = null_version.filter(|null| *null != id),
             }

@@ -372,7 +372,7 @@ impl<'a> Parser<'a> {
                 steps.push(self.name()?);
             } else if self.sign("[") {
                 let token = self.tokens.get(self.at);
-                let index = Some(token.text).filter(|_| token.sort == Sort::Index);
+                let index = (token.sort == Sort::Index).then_some(token.text);
                 let index = index.and_then(|digits| digits.parse().ok());
                 steps.push(RawStep::Index(index.ok_or_else(|| self.unexpected())?));
                 self.at += 1;

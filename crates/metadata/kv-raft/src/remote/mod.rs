@@ -210,10 +210,7 @@ async fn reply(
 }
 
 /// Hands chunks over as they come. Who takes them knows the last one, and ends this.
-async fn feed(
-    line: &mut dyn Line,
-    chunks: mpsc::Sender<io::Result<Bytes>>,
-) -> std::convert::Infallible {
+async fn feed(line: &mut dyn Line, chunks: mpsc::Sender<io::Result<Bytes>>) -> ! {
     loop {
         let chunk = match hear(line, CHUNK_MAX_BYTES).await {
             Ok(Some(chunk)) => Ok(chunk),
@@ -222,7 +219,7 @@ async fn feed(
         };
         let is_last = chunk.is_err();
         if chunks.send(chunk).await.is_err() || is_last {
-            return std::future::pending().await;
+            std::future::pending::<!>().await;
         }
     }
 }

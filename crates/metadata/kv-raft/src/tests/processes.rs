@@ -298,8 +298,8 @@ async fn a_sole_voter_that_returns_from_a_snapshot_overwrites_nothing() {
     expelled(&machines.stores[1], old).await;
     machines.reach(1, &[0, 1, 2]).await;
     until("it has a new replica", async || machines.stores[0].answers()).await;
-    for number in 0..3 {
-        assert_eq!(value(&machines.stores[number], "/a").await.as_deref(), Some(&b"new"[..]));
+    for store in &machines.stores[..3] {
+        assert_eq!(value(store, "/a").await.as_deref(), Some(&b"new"[..]));
     }
     for number in 0..3 {
         machines.stop(number).await;

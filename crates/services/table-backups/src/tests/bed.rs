@@ -87,7 +87,7 @@ impl Interposer for CommitsLeft {
         // Joined requests all read before the first of them commits.
         tokio::task::yield_now().await;
         self.0
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1))
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1))
             .map_err(|_| KvError::Unavailable("the process has crashed".to_owned()))?;
         inner.commit(id, batch).await
     }

@@ -51,8 +51,12 @@ pub(super) const TOOLS: &[Tool] = &[
     tool("kube-apiserver", Source::CondaOnly("kubernetes-server=1.34")),
     tool("kubectl", Source::CondaOnly("kubernetes-client=1.34")),
     conda("actionlint", "actionlint=1", "-version"),
-    // This feature marks Node 20.19, the oldest that eslint supports. Debian 12 has Node 18.
-    conda("node", "nodejs=22", "--eval=process.exit(process.features.require_module ? 0 : 1)"),
+    // `package.json` requires this version. Debian 12 has Node 18.
+    conda(
+        "node",
+        "nodejs=26",
+        "--eval=process.exit(parseInt(process.versions.node) >= 26 ? 0 : 1)",
+    ),
     tool(NODE_MODULES, Source::NodeModules),
     // The programs of `docs/start/clients.md`, which names these versions.
     pinned("tofu", Pins::Conda("opentofu=1.11.5")),

@@ -222,7 +222,7 @@ impl ObjectCache {
             return None;
         }
         let add = |held: u64| Some(held + weight).filter(|sum| *sum <= self.limit_bytes / 16 * 15);
-        self.held_bytes.fetch_update(Relaxed, Relaxed, add).ok()?;
+        self.held_bytes.try_update(Relaxed, Relaxed, add).ok()?;
         let reservation = Reservation { held_bytes: self.held_bytes.clone(), weight };
         let bytes = Vec::with_capacity(len as usize);
         Some(StripeFill { claim, memory: ReservedBytes { bytes, reservation } })

@@ -58,7 +58,7 @@ impl StoredTable {
     pub(super) async fn policy(&self, kv: &dyn Kv) -> Result<Option<StoredPolicy>, Failure> {
         let Some(found) = kv.get(&policies::key(&self.place)?).await? else { return Ok(None) };
         Ok(match control::parse::<TablePolicy>(&found.value) {
-            Some(record) => Some(record.policy).filter(|_| record.table == self.table.id),
+            Some(record) => (record.table == self.table.id).then_some(record.policy),
             None => Some(StoredPolicy { text: String::new(), principal_ids: Default::default() }),
         })
     }
