@@ -528,8 +528,10 @@ pub struct CopyRequest {
     pub source_conditions: ReadConditions,
     /// Conditions on the target.
     pub conditions: WriteConditions,
-    /// A checksum algorithm to compute, if it is not the one that the source has.
+    /// A checksum algorithm to compute over all bytes, unless the source has that checksum.
     pub checksum: Option<ChecksumAlgorithm>,
+    /// A multipart source shorter than this is rewritten as one part, with a plain ETag. A longer one shares its parts.
+    pub joined_below_bytes: u64,
     /// Its tags, lock and encryption.
     pub options: WriteOptions,
     /// The key of a source that was written with one.

@@ -411,6 +411,7 @@ impl Way {
             source_conditions: ReadConditions::default(),
             conditions: WriteConditions::default(),
             checksum: None,
+            joined_below_bytes: 0,
         };
         let (from, to) = (self.object(from).await?, self.object(to).await?);
         match self.engine.copy_object(from, to, request).await {

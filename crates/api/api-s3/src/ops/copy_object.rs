@@ -22,6 +22,10 @@ use crate::headers::{
 use crate::reply::Reply;
 use crate::{copy_source, features, mapping};
 
+/// On AWS a copy always has one part and a plain ETag. That needs a rewrite, which takes a second or less below this
+/// length. A longer source shares its parts instead, so that a rename takes neither minutes nor space.
+const JOINED_BELOW_BYTES: u64 = 64 << 20;
+
 pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
     if call.is_replica() {
         return Box::pin(update_replica(&call)).await;
@@ -34,6 +38,7 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
         source_conditions: read_conditions(&call.headers, "x-amz-copy-source-")?,
         conditions: write_conditions(&call.headers)?,
         checksum: named_algorithm(&call.headers, "x-amz-checksum-algorithm")?,
+        joined_below_bytes: JOINED_BELOW_BYTES,
         options: features::copy_options(&call, &target).await?,
         source_key: features::encryption::source_key(&call)?,
     };

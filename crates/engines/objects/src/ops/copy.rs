@@ -1,7 +1,7 @@
 //! CopyObject: the copy shares the source's blob or part set, so it writes no bytes, whatever the size. Small bodies,
 //! which lie beside their object, are copied. The copy wraps the same data key under its own key. It rewrites the bytes
-//! only if exactly one of the two is plaintext, or the storage class changes. It fails if the source cannot be read, so
-//! that no unreadable object replaces a good one.
+//! only if exactly one of the two is plaintext, the storage class changes, or it joins the parts of a short source. It
+//! fails if the source cannot be read, so that no unreadable object replaces a good one.
 
 use std::iter;
 use std::ops::Range;
@@ -243,7 +243,9 @@ impl Engine {
         // Inline bodies are the same in all classes. Restored bytes stay on their tier for some days only.
         let moves = object.class != job.chosen.class || object.restore.is_some();
         let changes_form = key.is_some() != object.seal.is_some();
-        if !changes_form && (!moves || object.body == Body::Inline) {
+        let joins =
+            matches!(object.body, Body::Parts(_)) && object.len < request.joined_below_bytes;
+        if !changes_form && !joins && (!moves || object.body == Body::Inline) {
             job.rewritten = None;
             return Ok(true);
         }
@@ -281,9 +283,8 @@ impl Engine {
         computed: &mut Option<Computed>,
     ) -> Result<Option<Option<StoredChecksum>>, CopyError> {
         let object = &source.stored.object;
-        let algorithm = match request.checksum {
-            Some(wanted) if algorithm_of(object) != Some(wanted) => wanted,
-            _ => return Ok(Some(object.checksum.clone())),
+        let Some(algorithm) = missing_checksum(request, object) else {
+            return Ok(Some(object.checksum.clone()));
         };
         if computed.as_ref().is_none_or(|c| c.version != object.version) {
             let Some(value) = self.compute_checksum(source, algorithm).await? else {
@@ -383,6 +384,12 @@ fn algorithm_of(object: &Object) -> Option<ChecksumAlgorithm> {
     object.checksum.as_ref().map(|c| c.value.algorithm())
 }
 
+/// The algorithm that the request names, unless the source has that checksum of all its bytes. A composite one is not that.
+fn missing_checksum(request: &CopyRequest, source: &Object) -> Option<ChecksumAlgorithm> {
+    let whole = source.checksum.as_ref().filter(|it| it.kind == ChecksumKind::FullObject);
+    request.checksum.filter(|wanted| whole.is_none_or(|it| it.value.algorithm() != *wanted))
+}
+
 /// `may_be_idle`: the copy goes onto its source and keeps the encryption.
 fn refuse(
     request: &CopyRequest,
@@ -393,7 +400,7 @@ fn refuse(
     if source.len > limits::PUT_MAX_BYTES {
         return Err(CopyError::Target(PutError::TooLarge));
     }
-    let other_checksum = request.checksum.is_some_and(|c| algorithm_of(source) != Some(c));
+    let other_checksum = missing_checksum(request, source).is_some();
     let is_same = request.headers == CopyHeaders::Keep && *class == source.class;
     if may_be_idle && is_same && !other_checksum {
         return Err(CopyError::Nothing);

@@ -259,6 +259,7 @@ impl World {
             source_conditions: ReadConditions::default(),
             conditions: WriteConditions::default(),
             checksum: None,
+            joined_below_bytes: 0,
             options: objects::WriteOptions::default(),
             source_key: None,
         };

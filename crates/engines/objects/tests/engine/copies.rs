@@ -11,6 +11,7 @@ pub fn plain() -> CopyRequest {
         source_conditions: ReadConditions::default(),
         conditions: WriteConditions::default(),
         checksum: None,
+        joined_below_bytes: 0,
         options: objects::WriteOptions::default(),
         source_key: None,
     }
@@ -103,6 +104,40 @@ async fn another_checksum_is_computed_from_the_bytes() {
     }
     world.check().await;
     crate::collect::ends_clean(&world).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_short_multipart_source_is_joined_and_a_long_one_gets_a_whole_checksum_on_request() {
+    let world = World::new().await;
+    let content = bytes(LARGE, 9);
+    let algorithm = ChecksumAlgorithm::Sha256;
+    let checksum = Some(DeclaredChecksum { algorithm, value: DeclaredValue::None });
+    let digests = DeclaredDigests { md5: None, checksum };
+    let whole = world.try_put("whole", PutRequest { digests, ..request(&content) }).await;
+    let whole = whole.expect("a put");
+    let new =
+        NewUpload { checksum: Some((algorithm, ChecksumKind::Composite)), ..NewUpload::default() };
+    let upload = world.begin_with("a", new).await;
+    let part = world.part("a", upload, 1, &content).await;
+    let mut parts = completed(&[(1, &part.etag)]);
+    parts[0].checksum = part.checksum.map(|it| it.value);
+    let request = CompleteRequest { parts, ..CompleteRequest::default() };
+    let source = world.engine.complete_upload(world.on("a").await, upload, request).await;
+    let source = source.expect("an object");
+    assert_ne!(source.checksum, whole.checksum);
+
+    let below = |joined_below_bytes| CopyRequest { joined_below_bytes, ..plain() };
+    let joined = copy_with(&world, "a", "b", below(LARGE as u64 + 1)).await.expect("a copy");
+    assert_eq!((&joined.etag, &joined.checksum), (&whole.etag, &whole.checksum));
+    let shared = copy_with(&world, "a", "c", below(LARGE as u64)).await.expect("a copy");
+    assert_eq!((&shared.etag, &shared.checksum), (&source.etag, &source.checksum));
+    let asking = CopyRequest { checksum: Some(algorithm), ..plain() };
+    let summed = copy_with(&world, "a", "a", asking).await.expect("a copy");
+    assert_eq!((&summed.etag, &summed.checksum), (&source.etag, &whole.checksum));
+    for key in ["a", "b", "c"] {
+        assert_eq!(world.get(key).await.as_deref(), Some(&content[..]), "{key}");
+    }
+    world.check().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

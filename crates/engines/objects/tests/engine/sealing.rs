@@ -55,6 +55,7 @@ pub fn copy_request(from: &EncryptionRequest, to: &EncryptionRequest) -> CopyReq
         source_conditions: ReadConditions::default(),
         conditions: WriteConditions::default(),
         checksum: None,
+        joined_below_bytes: 0,
         options: options(to),
         source_key: key_of(from),
     }

@@ -542,6 +542,7 @@ fn plain() -> CopyRequest {
         source_conditions: ReadConditions::default(),
         conditions: WriteConditions::default(),
         checksum: None,
+        joined_below_bytes: 0,
         options: objects::WriteOptions::default(),
         source_key: None,
     }

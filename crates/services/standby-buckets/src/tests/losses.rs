@@ -80,6 +80,7 @@ async fn lost_bytes_arrive_again_in_the_same_versions() {
         source_conditions: Default::default(),
         conditions: Default::default(),
         checksum: None,
+        joined_below_bytes: 0,
         options: Default::default(),
         source_key: None,
     };

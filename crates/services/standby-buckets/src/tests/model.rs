@@ -95,6 +95,7 @@ impl Model {
             source_conditions: Default::default(),
             conditions: Default::default(),
             checksum: None,
+            joined_below_bytes: 0,
             options: Default::default(),
             source_key: None,
         };

@@ -289,6 +289,13 @@ class Uploads(Case):
         self.complete(up, [(1, one)])
         self.same(self.read("second"), b"".join(bodies)[10 : 2 * PART_MIN + 10])
 
+    def test_the_copy_of_a_multipart_object_has_one_part(self) -> None:
+        bodies = [data(PART_MIN, 1), data(9, 2)]
+        self.whole("first", bodies)
+        copied = self.s3.copy_object(Bucket=self.bucket, Key="second", CopySource=f"{self.bucket}/first")
+        self.assertEqual(copied["CopyObjectResult"]["ETag"], f'"{md5(bodies[0] + bodies[1])}"')
+        self.same(self.read("second"), b"".join(bodies))
+
     def test_part_copy_refusals(self) -> None:
         etag = self.put("src", data(1000))["ETag"]
         up = self.begin("refusals")
