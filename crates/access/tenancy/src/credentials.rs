@@ -11,6 +11,7 @@ use runtime::Entropy;
 use types::{AccessKeyId, AccountId, Revision, UnixMillis};
 use zeroize::Zeroizing;
 
+use crate::bearer::{BearerKey, TokenClaim};
 use crate::identity::{AuthorIdentity, Session, SourceKey};
 use crate::session_tokens::{KeyringSource, SessionTokens};
 use crate::site::AdoptedRoot;
@@ -257,12 +258,13 @@ impl Credentials {
         AccessKeyId::new(id).is_ok_and(|id| self.configured(&id).is_some())
     }
 
-    /// The key that this token belongs to: its id, a dot, and what only its owner knows.
-    pub fn find_token(&self, token: &str) -> Option<AccessKey> {
-        let id = AccessKeyId::new(token.rsplit_once('.')?.0).ok()?;
+    /// Verifies a bearer token.
+    pub fn find_token(&self, token: &str) -> Option<BearerKey> {
+        let TokenClaim { id, scope } = TokenClaim::parse(token)?;
         let made = self.made.read();
         let made = made.get(&id)?.1.as_ref();
-        made.filter(|made| made.token.is_of(token)).map(|made| made.key.clone())
+        made.filter(|made| made.token.is_of(token))
+            .map(|made| BearerKey { key: made.key.clone(), scope })
     }
 
     /// Whether the recorded keys are still sealed because the keyring is missing. An unknown key may be valid then.

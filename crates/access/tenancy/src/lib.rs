@@ -8,6 +8,7 @@ pub mod account;
 pub mod action;
 pub mod audit;
 mod author;
+mod bearer;
 mod credentials;
 pub mod directory;
 mod email;
@@ -29,6 +30,7 @@ pub mod site;
 use kv::{InvalidKey, Key, KvError};
 
 pub use author::{ActingAuthor, Author};
+pub use bearer::{BearerKey, TokenScope};
 pub use credentials::{AccessKey, CredentialKind, Credentials, MadeKey, Principal, Secret};
 pub use email::{EmailAddress, InvalidEmail};
 pub use gate::{

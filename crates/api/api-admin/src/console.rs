@@ -15,9 +15,16 @@ use crate::routes;
 pub enum ConsolePlace {
     /// On this listener, where its pipeline answers every path that the admin API does not have.
     Shared(Arc<Pipeline>),
+    /// At another address.
+    Elsewhere(ConsoleAddress),
+}
+
+/// The address at which browsers find the console.
+#[derive(Clone)]
+pub enum ConsoleAddress {
     /// At a public URL.
     Url(String),
-    /// On another listener of this process.
+    /// On a listener of this process.
     Listener {
         /// Its bound address.
         address: SocketAddr,
@@ -40,20 +47,28 @@ impl ConsolePlace {
 
     /// The redirect for a browser that asks the listener at `admin` for its index.
     pub(crate) fn redirect(&self, head: &Parts, admin: SocketAddr) -> Option<Response> {
-        let location = self.location(head, admin).filter(|_| accepts_html(&head.headers))?;
+        let Self::Elsewhere(console) = self else { return None };
+        let location = console.location(head, admin).filter(|_| accepts_html(&head.headers))?;
         let mut response = Response::new(ReplyBody::Empty);
         *response.status_mut() = StatusCode::FOUND;
         response.headers_mut().insert(header::LOCATION, HeaderValue::try_from(location).ok()?);
         Some(response)
     }
+}
 
-    fn location(&self, head: &Parts, admin: SocketAddr) -> Option<String> {
+impl ConsoleAddress {
+    /// Whether the console listens only on another address of this machine than the listener at `reached`.
+    pub(crate) fn is_apart_from(&self, reached: SocketAddr) -> bool {
+        matches!(self, Self::Listener { address, .. } if !address.ip().is_unspecified() && address.ip() != reached.ip())
+    }
+
+    /// The console's URL for a browser whose request has reached the listener at `reached`.
+    pub(crate) fn location(&self, head: &Parts, reached: SocketAddr) -> Option<String> {
         let (address, scheme) = match self {
-            Self::Shared(_) => return None,
             Self::Url(url) => return Some(format!("{url}/")),
             Self::Listener { address, is_tls } => (address, if *is_tls { "https" } else { "http" }),
         };
-        if !address.ip().is_unspecified() && address.ip() != admin.ip() {
+        if self.is_apart_from(reached) {
             return Some(format!("{scheme}://{address}/"));
         }
         // The browser's name for this machine is the one that it can reach, and that a certificate has.
@@ -62,7 +77,7 @@ impl ConsolePlace {
     }
 }
 
-fn accepts_html(headers: &HeaderMap) -> bool {
+pub(crate) fn accepts_html(headers: &HeaderMap) -> bool {
     let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok());
     // Java's `HttpURLConnection` asks for HTML and GIF by default. No current browser names GIF.
     accept.is_some_and(|accept| accept.contains("text/html") && !accept.contains("image/gif"))
@@ -83,7 +98,7 @@ mod tests {
             let address = console.parse().expect("an address");
             let request = Request::get("/").header("host", host).body(()).expect("a request");
             let admin = SocketAddr::from(([127, 0, 0, 1], 1));
-            let place = ConsolePlace::Listener { address, is_tls: true };
+            let place = ConsoleAddress::Listener { address, is_tls: true };
             assert_eq!(place.location(&request.into_parts().0, admin).as_deref(), Some(location));
         }
     }

@@ -14,8 +14,10 @@ mod openapi;
 mod reply;
 mod routes;
 mod server;
+mod signpost;
 
-pub use console::ConsolePlace;
+pub use console::{ConsoleAddress, ConsolePlace};
 pub use face::AdminFace;
 pub use metrics::{InstallError, MetricsHandle, Upkeep};
 pub use server::AdminServer;
+pub use signpost::SignpostFace;

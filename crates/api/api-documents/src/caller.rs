@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use front::signature::{Service, SignatureError};
+use front::signature::{Service, SignatureError, bearer_token, verify_token};
 use front::{BodyError, Exchange, GuessPacer, IncomingBody, Share, decode_gzip, receive};
-use http::header;
 use http::request::Parts;
 use tables::Failure;
 use tenancy::account::Tenant;
@@ -42,9 +41,7 @@ impl Shared {
         body: IncomingBody,
         exchange: &mut Exchange,
     ) -> Result<(Caller, Bytes, Share), Problem> {
-        let authorization = head.headers.get(header::AUTHORIZATION);
-        let token = authorization.and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
-        let (caller, received) = match token {
+        let (caller, received) = match bearer_token(&head.headers) {
             Some(token) => {
                 let caller = self.bearer(token, &exchange.pacer()).await?;
                 caller.admit(exchange).await?;
@@ -68,17 +65,17 @@ impl Shared {
     }
 
     async fn bearer(&self, token: &str, pacer: &GuessPacer) -> Result<Caller, Problem> {
-        // The server generated a key's token, so it cannot be guessed and the right one never waits.
-        if let Some(key) = self.config.credentials.find_token(token) {
-            return Ok(Caller::Tenant(key.principal()));
+        // A person may have chosen the operators' token, so even the right one waits after failures.
+        if self.is_operator(token) {
+            let key_id = token.rsplit_once('.').map_or("", |(id, _)| id);
+            pacer.settle(key_id, false).await.map_err(|_| SignatureError::Throttled)?;
+            return Ok(Caller::Operator);
         }
-        let caller = self.is_operator(token).then_some(Caller::Operator);
-        let key_id = token.split_once('.').map_or("", |(id, _)| id);
-        pacer.settle(key_id, caller.is_none()).await.map_err(|_| SignatureError::Throttled)?;
-        caller.ok_or_else(|| match self.config.credentials.lacks_keyring() {
-            true => SignatureError::NoKeyring.into(),
-            false => Problem::unauthorized("this token is unknown"),
-        })
+        match verify_token(&self.config.credentials, token, pacer).await {
+            Ok(found) => Ok(Caller::Tenant(found.key.principal())),
+            Err(SignatureError::UnknownKey) => Err(Problem::unauthorized("this token is unknown")),
+            Err(error) => Err(error.into()),
+        }
     }
 
     /// Receives the body, which the signature covers, and verifies the signature.

@@ -192,7 +192,7 @@ impl Call {
             target,
             query,
             mut headers,
-            claim,
+            credential,
             context,
             payload,
             body_len,
@@ -203,10 +203,10 @@ impl Call {
         let config = &shared.config;
         let idle = Idle::new(config.runtime.clock.clone(), config.limits.body_idle);
         let payload = if body_len.is_some() { payload } else { Payload::Unsigned };
-        let signer = || verified.as_ref()?.chunk_signer(claim.as_ref()?);
+        let signer = || verified.as_ref()?.chunk_signer(credential.claim()?);
         let body = RequestBody::new(wire, payload, body_len.unwrap_or(0), signer, idle);
         let principal = verified.map(|verified| verified.principal);
-        let signature = claim.as_ref().map(SignatureFacts::of);
+        let signature = SignatureFacts::of(&credential);
         let head =
             CallHead { operation, principal, signature, context, target, query, headers, acl_uses };
         Self { has_length: body_len.is_some(), exact, ..Self::assemble(shared, head, Some(body)) }

@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use front::signature::{Claim, Means, VendorHeader};
+use front::signature::{Means, VendorHeader};
 use objects::{EtagCondition, Retention, Tags, VersionName};
 use tenancy::policy::{ConditionKey, ConditionKeys, KeyValues};
 use types::{UnixMillis, limits};
@@ -17,6 +17,7 @@ use crate::dates::iso8601_millis;
 use crate::features::{encryption, lock, tags, version};
 use crate::headers::{latin1_text, only_header, write_conditions};
 use crate::ops::Operation;
+use crate::request_checks::Credential;
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
 const OBJECT_TAG: &str = "s3:requestobjecttag/";
@@ -47,25 +48,59 @@ const OBJECT_KEYS: [&str; 5] = [
     "s3:x-amz-website-redirect-location",
 ];
 
-/// The kind and the time of a verified signature.
+/// The kind and the time of a verified signature or bearer token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SignatureFacts {
     /// `s3:authType`: `REST-HEADER`, `REST-QUERY-STRING` or `POST`.
     pub(crate) auth_type: &'static str,
-    /// Whether it is of Signature Version 2.
-    pub(crate) is_version_2: bool,
+    /// `s3:signatureversion`.
+    pub(crate) scheme: AuthScheme,
     /// The time of signing of a presigned URL or a form of Version 4.
     pub(crate) signed_at: Option<UnixMillis>,
 }
 
-impl SignatureFacts {
-    pub(crate) fn of(claim: &Claim) -> Self {
-        let is_presigned = matches!(claim.means(), Means::Query | Means::QueryOfVersion2);
-        Self {
-            auth_type: if is_presigned { "REST-QUERY-STRING" } else { "REST-HEADER" },
-            is_version_2: claim.region().is_none(),
-            signed_at: claim.presigned_at(),
+/// The way in which a request has proved its sender.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AuthScheme {
+    Version2,
+    Version4,
+    Bearer,
+}
+
+impl AuthScheme {
+    /// Its name in the `Authorization` header, and in policies.
+    fn name(self) -> &'static str {
+        match self {
+            Self::Version2 => "AWS",
+            Self::Version4 => "AWS4-HMAC-SHA256",
+            Self::Bearer => "Bearer",
         }
+    }
+}
+
+impl SignatureFacts {
+    pub(crate) fn of(credential: &Credential) -> Option<Self> {
+        let claim = match credential {
+            Credential::Anonymous => return None,
+            Credential::Token(_) => {
+                return Some(Self {
+                    auth_type: "REST-HEADER",
+                    scheme: AuthScheme::Bearer,
+                    signed_at: None,
+                });
+            }
+            Credential::Signature(claim) => claim,
+        };
+        let is_presigned = matches!(claim.means(), Means::Query | Means::QueryOfVersion2);
+        Some(Self {
+            auth_type: if is_presigned { "REST-QUERY-STRING" } else { "REST-HEADER" },
+            scheme: if claim.means().is_version_2() {
+                AuthScheme::Version2
+            } else {
+                AuthScheme::Version4
+            },
+            signed_at: claim.presigned_at(),
+        })
     }
 }
 
@@ -124,8 +159,7 @@ impl<'a> RequestKeys<'a> {
             "aws:useragent" => text("user-agent"),
             "s3:tlsversion" => context.tls_version.map(|version| version.number().into()),
             "s3:authtype" => signature.map(|facts| facts.auth_type.into()),
-            "s3:signatureversion" => signature
-                .map(|facts| if facts.is_version_2 { "AWS" } else { "AWS4-HMAC-SHA256" }.into()),
+            "s3:signatureversion" => signature.map(|facts| facts.scheme.name().into()),
             "s3:signatureage" => {
                 let signed_at = (*signature)?.signed_at?;
                 Some(context.time.0.saturating_sub(signed_at.0).to_string().into())

@@ -86,10 +86,11 @@ pub(crate) async fn check_buckets(
     principal: Option<&Principal>,
     request: &Admitted,
 ) -> ApiResult<()> {
-    let Some((principal, claim)) = principal.zip(request.claim.as_ref()) else { return Ok(()) };
+    let Some(principal) = principal else { return Ok(()) };
     let host = &request.host;
     // Version 2 signs the bucket, wherever it stands: such a request says which it means.
-    let is_certain = claim.means().is_version_2() || is_in_path_style(request);
+    let is_version_2 = request.credential.claim().is_some_and(|it| it.means().is_version_2());
+    let is_certain = is_version_2 || is_in_path_style(request);
     if host.buckets.is_empty() || is_certain {
         return Ok(());
     }

@@ -160,8 +160,10 @@ impl Service {
         let admitted = request_checks::check(parts, context, &self.policy)?;
         exchange.mark_checked();
         describe(exchange, admitted.operation.name(), &admitted.target);
+        let info = *exchange.info();
         let verified =
-            request_checks::verify(&self.verifier, parts, &admitted, &exchange.pacer()).await?;
+            request_checks::verify(&self.verifier, parts, &admitted, &info, &exchange.pacer())
+                .await?;
         let wire = body.map_err(|_| Broken).boxed_unsync();
         if admitted.operation == Operation::PostObject {
             let request = Call::new(self.shared.clone(), admitted, verified, wire, acl_uses);

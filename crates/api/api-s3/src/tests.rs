@@ -4,6 +4,7 @@
 #![allow(clippy::disallowed_methods, reason = "tests use the file system directly")]
 
 mod attacks_e2e;
+mod bearer_e2e;
 mod billing;
 mod clients_e2e;
 mod headers_e2e;

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use api_admin::{AdminFace, AdminServer, ConsolePlace};
+use api_admin::{AdminFace, AdminServer, ConsoleAddress, ConsolePlace, SignpostFace};
 use api_s3::{S3Config, S3Server};
 use control::Control;
 use front::tls::{OwnFiles, PreferredHttp, ServedCertificates, Tls};
@@ -259,18 +259,25 @@ impl Listeners {
             let (logs, credentials) = (s3.bucket_logs.clone(), s3.credentials.clone());
             logs.iter().for_each(|logs| control.workers.start(logs.clone()));
             let pipeline = own_pipeline(config, &s3.runtime, s3.gate.audit_sink());
-            let (server, is_tls) = (S3Server::new(s3), self.tls.is_some());
+            let is_tls = self.tls.is_some();
+            let for_browsers = console_address.map(|address| match &config.console.console_url {
+                Some(url) => ConsoleAddress::Url(url.to_string()),
+                None => ConsoleAddress::Listener { address, is_tls },
+            });
+            let domains = s3.domains.clone();
+            let signpost = SignpostFace { s3: address, domains, console: for_browsers.clone() };
+            s3.other_faces.push(Box::new(signpost));
+            let server = S3Server::new(s3);
             let tables_port = self.tables_address().ok().map(|address| address.port());
             let tables = tables.as_ref().map(|faces| (faces.pipeline.clone(), tables_port));
             let s3 = (server.pipeline(), address.port());
             let parts = ConsoleParts { control, credentials, pipeline, s3, tables, is_tls };
             let mut console = None;
-            if let Some(address) = console_address {
+            if let Some(address) = for_browsers {
                 let pipeline = parts.into_pipeline(config);
-                admin.console = Some(match (&self.console, &config.console.console_url) {
-                    (None, _) => ConsolePlace::Shared(pipeline.clone()),
-                    (Some(_), Some(url)) => ConsolePlace::Url(url.to_string()),
-                    (Some(_), None) => ConsolePlace::Listener { address, is_tls },
+                admin.console = Some(match &self.console {
+                    None => ConsolePlace::Shared(pipeline.clone()),
+                    Some(_) => ConsolePlace::Elsewhere(address),
                 });
                 let (limits, ended) = (web_console::limits(config), until(stopped.clone()));
                 console =

@@ -96,6 +96,18 @@ fn the_admin_port_leads_only_browsers_to_the_console() {
 }
 
 #[test]
+fn the_s3_port_shows_only_browsers_the_way_to_the_console() {
+    soak::needs!(Program("curl"));
+    let scratch = Scratch::new();
+    let server = start(&launch(&scratch, "serve --s3-listen=localhost:0"));
+    let body = || std::fs::read_to_string(scratch.path().join("out")).expect("curl wrote it");
+    assert_eq!(curl(&server, &scratch, &["-H", BROWSER, server.s3()]), "403");
+    assert!(body().contains(&format!("href=\"{}/\"", server.console())), "{}", body());
+    assert_eq!(curl(&server, &scratch, &[server.s3()]), "403");
+    assert!(body().contains("<Code>AccessDenied</Code>"), "{}", body());
+}
+
+#[test]
 fn minios_console_address_serves_the_console_and_the_admin_api() {
     soak::needs!(Program("curl"));
     let scratch = Scratch::new();

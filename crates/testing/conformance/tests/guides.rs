@@ -11,6 +11,12 @@ fn getting_started_works_as_printed() {
 }
 
 #[test]
+fn curl_uses_a_bearer_token_as_printed() {
+    soak::needs!(Python, Program("curl"));
+    follow("tokens");
+}
+
+#[test]
 fn replacing_a_drive_and_a_machine_works_as_printed() {
     soak::needs!(Python);
     follow("replace");

@@ -23,11 +23,13 @@ use types::{AccessKeyId, AccountId, ClusterId, ErrorKind, Revision, UnixMillis, 
 
 pub use self::chosen::{KeyLimits, KeySettings, SECRET_MIN_CHARS};
 pub use self::configured::{ConfiguredTwin, KeyConfiguration, configured_at};
-use crate::credentials::{MadeKey, random_secret};
+use crate::credentials::MadeKey;
 use crate::identity::{self, IdentityRevision, SourceKey, User};
 use crate::policy::EntityId;
 use crate::site::AdoptedRoot;
-use crate::{AccessKey, CredentialKind, Credentials, Keychain, Sealer, Secret, control, formats};
+use crate::{
+    AccessKey, CredentialKind, Credentials, Keychain, Sealer, Secret, bearer, control, formats,
+};
 
 const ALL: &str = "/access-keys/";
 /// Covers the keys and the [`AdoptedRoot`], because each watch costs an outside store some work.
@@ -139,7 +141,7 @@ pub enum KeyChange {
 pub struct NewKey {
     /// The key.
     pub key: AccessKey,
-    /// Whoever shows this needs no signature.
+    /// Its bearer token, which replaces a signature.
     pub token: Secret,
 }
 
@@ -275,7 +277,7 @@ impl AccessKeys {
         let entropy = &*self.runtime.entropy;
         let key =
             AccessKey { kind: CredentialKind::Recorded, ..AccessKey::random(account, entropy) };
-        let token = Secret::new(format!("{}.{}", key.id, random_secret(entropy).expose()));
+        let token = bearer::new_token(&key.id, entropy);
         let at = record_key(&key.id)?;
         let sealer = self.keychain.sealer().await?.ok_or(AccessKeyError::NoKeyring)?;
         let record = Record {

@@ -80,6 +80,7 @@ fn signature_form(headers: &HeaderMap, query: Option<&Query>) -> (&'static str, 
     match bytes(headers, "authorization") {
         [b'A', b'W', b'S', b'4', ..] => ("SigV4", "AuthHeader"),
         [b'A', b'W', b'S', b' ', ..] => ("SigV2", "AuthHeader"),
+        _ if front::signature::bearer_token(headers).is_some() => ("Bearer", "AuthHeader"),
         _ if has("X-Amz-Signature") => ("SigV4", "QueryString"),
         _ if has("Signature") => ("SigV2", "QueryString"),
         _ => (ABSENT, ABSENT),

@@ -1,31 +1,64 @@
 //! Authenticates requests for S3 with `front::signature`, and translates its errors into the codes and words of S3.
 
 use front::signature::{
-    Claim, Malformed, Means, SKEW_MAX_SECONDS, SignatureError, Verified, Verifier,
+    Claim, Malformed, Means, SKEW_MAX_SECONDS, SignatureError, Verified, Verifier, bearer_token,
     expected_s3_request,
 };
+use front::{GuessPacer, RequestInfo};
 use http::HeaderMap;
 use http::request::Parts;
+use tenancy::Secret;
 use types::UnixMillis;
 
-use super::{Admitted, Policy};
+use super::{Admitted, Policy, bearer};
 use crate::address::clip;
 use crate::dates::{amz_date, iso8601};
 use crate::error::{ApiError, ApiResult, Code};
 use crate::headers::{BUCKET_REGION, invalid_header};
 use crate::query::Query;
 
-/// Reads the claim of a request, and checks that it covers the headers and is valid at `now`. An anonymous request has none.
-pub(super) fn read_claim(
+/// What a request shows to prove its sender, before it is verified.
+#[derive(Debug)]
+pub(crate) enum Credential {
+    Anonymous,
+    Signature(Claim),
+    Token(Secret),
+}
+
+impl Credential {
+    /// A signature must cover the headers, and be valid at `now`.
+    pub(super) fn read(
+        headers: &HeaderMap,
+        query: &Query,
+        policy: &Policy,
+        now: UnixMillis,
+    ) -> ApiResult<Self> {
+        // This also refuses a token together with a signature.
+        let means = match Claim::locate(headers, query) {
+            Err(SignatureError::Missing) => return Ok(Self::Anonymous),
+            located => located.map_err(|error| refusal(error, Means::Header, now))?,
+        };
+        Ok(match bearer_token(headers) {
+            Some(token) => Self::Token(Secret::new(token)),
+            None => Self::Signature(read_claim(means, headers, query, policy, now)?),
+        })
+    }
+
+    pub(crate) fn claim(&self) -> Option<&Claim> {
+        match self {
+            Self::Signature(claim) => Some(claim),
+            Self::Anonymous | Self::Token(_) => None,
+        }
+    }
+}
+
+fn read_claim(
+    means: Means,
     headers: &HeaderMap,
     query: &Query,
     policy: &Policy,
     now: UnixMillis,
-) -> ApiResult<Option<Claim>> {
-    let means = match Claim::locate(headers, query) {
-        Err(SignatureError::Missing) => return Ok(None),
-        located => located.map_err(|error| refusal(error, Means::Header, now))?,
-    };
+) -> ApiResult<Claim> {
     let is_refused = match means {
         Means::QueryOfVersion2 => !policy.version_2,
         Means::HeaderOfVersion2 => !policy.version_2_headers,
@@ -37,12 +70,12 @@ pub(super) fn read_claim(
     let checked = Claim::for_s3(means, headers, query).and_then(|claim| {
         claim.check_coverage(headers)?;
         claim.check_time(now)?;
-        Ok(Some(claim))
+        Ok(claim)
     });
     checked.map_err(|error| refusal(error, means, now))
 }
 
-/// Verifies the signature of a request that has passed the other checks; `None` for an anonymous one.
+/// Verifies the signature or the token of a request that has passed the other checks; `None` for an anonymous one.
 ///
 /// # Errors
 /// `InvalidAccessKeyId` or `SignatureDoesNotMatch`.
@@ -50,9 +83,16 @@ pub(crate) async fn verify(
     verifier: &Verifier,
     head: &Parts,
     request: &Admitted,
-    pacer: &front::GuessPacer,
+    info: &RequestInfo,
+    pacer: &GuessPacer,
 ) -> ApiResult<Option<Verified>> {
-    let Some(claim) = &request.claim else { return Ok(None) };
+    let claim = match &request.credential {
+        Credential::Anonymous => return Ok(None),
+        Credential::Token(token) => {
+            return bearer::verify(verifier.credentials(), token, info, pacer).await.map(Some);
+        }
+        Credential::Signature(claim) => claim,
+    };
     let verified = match claim.means() {
         Means::Header | Means::Query => {
             verifier.verify_s3(claim, head, &request.query, &request.headers, request.context.time)

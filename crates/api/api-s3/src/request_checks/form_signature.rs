@@ -9,7 +9,7 @@ use super::Policy;
 use super::authentication::{refusal, version_2_refused};
 use crate::address::clip;
 use crate::call::CallHead;
-use crate::condition_keys::SignatureFacts;
+use crate::condition_keys::{AuthScheme, SignatureFacts};
 use crate::error::{ApiError, ApiResult, Code};
 use crate::form::{FormFields, required};
 use crate::headers::BUCKET_REGION;
@@ -63,7 +63,8 @@ async fn verify_policy(
     };
     let verified = verifier.verify_form(&form, now, pacer).await;
     let principal = verified.map_err(|error| refusal(error, Means::Query, now))?;
-    Ok(Some((principal, SignatureFacts { auth_type: "POST", is_version_2, signed_at })))
+    let scheme = if is_version_2 { AuthScheme::Version2 } else { AuthScheme::Version4 };
+    Ok(Some((principal, SignatureFacts { auth_type: "POST", scheme, signed_at })))
 }
 
 /// The credential and the time of a form of Version 4, which must agree with each other and with this server.

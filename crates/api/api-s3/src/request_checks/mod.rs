@@ -2,12 +2,13 @@
 //!
 //! [`check`] reads who claims to have signed, routes the request, and refuses Signature Version 2 where it is off, two kinds
 //! of authentication at once, `x-amz-*` and vendors' headers that the signature does not cover, stale or foreign credential scopes, and bodies
-//! without a declared hash. [`verify`] then verifies the signature.
+//! without a declared hash. [`verify`] then verifies the signature, or the bearer token that replaces it.
 //!
 //! Not here: permissions, which `tenancy` decides.
 
 mod anonymous;
 mod authentication;
+mod bearer;
 mod form_signature;
 mod payload;
 mod version_2;
@@ -25,7 +26,7 @@ use crate::query::Query;
 use crate::route::route;
 use crate::{misdirected, not_implemented, parameters, s3_control};
 
-pub(crate) use authentication::verify;
+pub(crate) use authentication::{Credential, verify};
 pub(crate) use form_signature::verify_form;
 pub(crate) use payload::{Payload, Trailer, framed_otherwise};
 
@@ -59,8 +60,8 @@ pub(crate) struct Admitted {
     pub(crate) headers: HeaderMap,
     /// What it asks for.
     pub(crate) operation: Operation,
-    /// Who claims to have signed it; `None` for an anonymous request.
-    pub(crate) claim: Option<Claim>,
+    /// Its signature or token.
+    pub(crate) credential: Credential,
     /// The texts of which Version 2 signs one; empty for Version 4.
     version_2_texts: Vec<String>,
     /// Its circumstances, for the gate.
@@ -90,14 +91,15 @@ pub(crate) fn check(
     not_implemented::check_path(parts.uri.path(), &target)?;
     let query = Query::parse(parts.uri.query())?;
     check_values(&parts.headers)?;
-    let claim = authentication::read_claim(&parts.headers, &query, policy, context.time)?;
+    let credential = Credential::read(&parts.headers, &query, policy, context.time)?;
+    let claim = credential.claim();
     let mut version_2_texts = Vec::new();
     let mut headers = parts.headers.clone();
-    let means = claim.as_ref().map(Claim::means);
+    let means = claim.map(Claim::means);
     if means != Some(Means::Query) {
         parameters::refuse_vendor_headers(&query)?;
     }
-    match claim.as_ref().zip(means) {
+    match claim.zip(means) {
         None | Some((_, Means::Header)) => parameters::check_headers_in(&query, &parts.method)?,
         Some((_, Means::Query)) => adopt_parameters(&mut headers, &query, is_ignored)?,
         Some((claim, Means::HeaderOfVersion2)) => {
@@ -122,10 +124,12 @@ pub(crate) fn check(
         misdirected::explain_unrouted(error, &parts.method, &target, &query, &headers, &host)
     })?;
     misdirected::check_itself(operation, &query, &headers, &host)?;
-    match &claim {
-        None => anonymous::check(operation, &query, control.is_some())?,
-        Some(claim) if !policy.any_region => check_region(claim, &policy.region, operation)?,
-        Some(_) => {}
+    match &credential {
+        Credential::Anonymous => anonymous::check(operation, &query, control.is_some())?,
+        Credential::Signature(claim) if !policy.any_region => {
+            check_region(claim, &policy.region, operation)?
+        }
+        Credential::Signature(_) | Credential::Token(_) => {}
     }
     if means == Some(Means::QueryOfVersion2) {
         version_2::check_parameters(&target, operation, &query)?;
@@ -140,7 +144,7 @@ pub(crate) fn check(
         query,
         headers,
         operation,
-        claim,
+        credential,
         version_2_texts,
         context,
         payload,

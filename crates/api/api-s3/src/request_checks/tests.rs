@@ -145,7 +145,7 @@ fn signed_requests_of_both_kinds_are_admitted() {
     for means in MEANS {
         for (method, path) in &ROUTES[..18] {
             let admitted = Sketch::new(means, method, path).ask().expect("admitted");
-            assert_eq!(admitted.claim.expect("a claim").access_key(), "KEY");
+            assert_eq!(admitted.credential.claim().expect("a claim").access_key(), "KEY");
             assert_eq!(admitted.payload, Payload::Unsigned);
         }
         let copy = Sketch::new(means, "PUT", "/abc/k").header("x-amz-copy-source", "/abc/j");
@@ -198,7 +198,8 @@ fn unsigned_requests_are_anonymous_and_two_signatures_are_refused() {
         } else {
             Ok(true)
         };
-        let is_anonymous = check_at(&bare, NOW).map(|admitted| admitted.claim.is_none());
+        let is_anonymous = check_at(&bare, NOW)
+            .map(|admitted| matches!(admitted.credential, Credential::Anonymous));
         assert_eq!(is_anonymous.map_err(|error| error.code()), expected, "{method} {path}");
 
         let both = Sketch::new(Means::Query, method, path).unsigned(
@@ -321,7 +322,7 @@ fn a_url_of_version_2_ends_when_it_says() {
 #[test]
 fn other_schemes_are_refused() {
     for (text, code) in [
-        ("Bearer x", Code::InvalidArgument),
+        ("Basic x", Code::InvalidArgument),
         ("", Code::InvalidArgument),
         ("AWS4-HMAC-SHA256", Code::AuthorizationHeaderMalformed),
         ("AWS4-HMAC-SHA256 Credential=K", Code::AuthorizationHeaderMalformed),

@@ -42,7 +42,7 @@ impl RequestMeter for TextMeter {
     }
 }
 
-async fn finalized_server(traffic: TenantTraffic) -> Server {
+pub(super) async fn finalized_server(traffic: TenantTraffic) -> Server {
     let server = Server::start_metered(S3Limits::default(), traffic).await;
     let (mut batch, session) = (kv::Batch::default(), SessionId::new(1 << 20));
     batch.put(kv::control::VERSION.key(&[]).expect("a key"), br#"{"v":1,"uses":2}"#.to_vec());

@@ -8,6 +8,7 @@
 //!
 //! Not here: which regions a face accepts, the framing of chunks, Version 4A.
 
+mod bearer;
 mod canonical;
 mod chunks;
 mod claim;
@@ -22,6 +23,7 @@ mod vendor_headers;
 mod verifier;
 pub mod version_2;
 
+pub use bearer::{bearer_token, verify_token};
 pub use chunks::ChunkSigner;
 pub use claim::{Claim, Means, SKEW_MAX_SECONDS};
 pub use client::{Scope, presign, sign_payload, sign_request};

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use http::HeaderMap;
 use http::request::Parts;
 use runtime::Claimant;
-use tenancy::{AccessKey, CredentialKind, Credentials, Principal, TokenError};
+use tenancy::{AccessKey, BearerKey, CredentialKind, Credentials, Principal, TokenError};
 use types::UnixMillis;
 
 use super::canonical::CanonicalRequest;
@@ -45,6 +45,11 @@ impl Verifier {
     /// Verifies against these access keys.
     pub fn new(credentials: Credentials) -> Self {
         Self { credentials, signing_keys: Arc::default() }
+    }
+
+    /// The access keys that it verifies against.
+    pub fn credentials(&self) -> &Credentials {
+        &self.credentials
     }
 
     /// Authenticates a request for a service other than S3, in any region. The signature covers the body, which `body` receives; it is
@@ -187,6 +192,11 @@ impl Verifier {
 }
 
 impl Verified {
+    /// The holder of a bearer token, which signs no chunks.
+    pub fn of_token(found: BearerKey) -> Self {
+        Self { principal: principal_of(found.key), seed: None }
+    }
+
     /// The chain that continues the signature of `claim` through a streamed body; `None` for Version 2.
     pub fn chunk_signer(&self, claim: &Claim) -> Option<ChunkSigner> {
         let (key, previous) = self.seed.clone()?;

@@ -127,7 +127,7 @@ pub struct NewKey {
     pub access_key_id: String,
     /// Signs requests.
     pub secret_access_key: String,
-    /// Authenticates to the documents API as `Authorization: Bearer TOKEN`.
+    /// Authenticates to S3 and to the documents API as `Authorization: Bearer TOKEN`.
     pub bearer_token: String,
 }
 

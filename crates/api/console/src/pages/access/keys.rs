@@ -119,7 +119,7 @@ pub(super) async fn create(visit: &Visit, owner: KeyOwner) -> Outcome {
     }
     if let Some(choices) = KeyChoices::posted(visit).await? {
         let key = Box::pin(choices.create(visit, user, label)).await?;
-        return reveal(visit, user, &key, false).await;
+        return reveal(visit, user, &key, None, false).await;
     }
     let (_, made) = iam.create_key(&actor, user, label).await.map_err(|error| match error {
         IamError::LimitExceeded(_) => {
@@ -131,7 +131,7 @@ pub(super) async fn create(visit: &Visit, owner: KeyOwner) -> Outcome {
         }
         other => other.into(),
     })?;
-    reveal(visit, user, &made.key, false).await
+    reveal(visit, user, &made.key, Some(&made.token), false).await
 }
 
 /// The only page that shows a secret. It answers the form itself, so the secret is in no URL and no store.
@@ -139,6 +139,7 @@ pub(super) async fn reveal(
     visit: &Visit,
     user: Option<&str>,
     key: &AccessKey,
+    token: Option<&tenancy::Secret>,
     is_new_user: bool,
 ) -> Outcome {
     let config = &visit.config;
@@ -156,6 +157,7 @@ pub(super) async fn reveal(
         "user": user,
         "is_new_user": is_new_user,
         "key": settings,
+        "token": token.map(tenancy::Secret::expose),
         "aws_cli": settings.aws_cli(),
         "rclone": settings.rclone(),
         "boto3": settings.boto3(),

@@ -116,10 +116,12 @@ pub(super) async fn create(visit: &Visit) -> Outcome {
         if !visit.form.is_checked("key") {
             return Ok(None);
         }
-        IamResult::Ok(Some(iam.create_key(&actor, Some(name), "").await?.1.key))
+        IamResult::Ok(Some(iam.create_key(&actor, Some(name), "").await?.1))
     };
     let error = match equip.await {
-        Ok(Some(key)) => return keys::reveal(visit, Some(name), &key, true).await,
+        Ok(Some(made)) => {
+            return keys::reveal(visit, Some(name), &made.key, Some(&made.token), true).await;
+        }
         Ok(None) => return Ok(Reply::Go(holders::link(user))),
         Err(error) => error,
     };

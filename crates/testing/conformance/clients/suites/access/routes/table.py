@@ -9,7 +9,7 @@ import zlib
 
 from harness.sigv4 import quote
 from suites.access.routes.scene import CONTENT_MD5, FOREIGN, REPLICA, SHAPE
-from suites.access.routes.ways import S3, BrowserForm, Console, Documents, DynamoDb, ItemEditor, Listening, PresignedSqs, SharedLink, Sqs, Streams, Way, Website
+from suites.access.routes.ways import S3, BrowserForm, Console, Documents, DynamoDb, ItemEditor, Listening, PresignedSqs, S3WithToken, SharedLink, Sqs, Streams, Way, Website
 
 
 class Effect(enum.Enum):
@@ -302,4 +302,6 @@ CONSOLE = [
     Route("DeleteQueue", ALTERS, "sqs:DeleteQueue", Console(ON_QUEUE, confirm="$queue_name")),
 ]
 
-ROUTES = OBJECTS + REPLICAS + SNAPSHOTS + TABLES + DOCUMENTS + QUEUES + CONSOLE
+WITH_TOKEN = [dataclasses.replace(it, name=f"{it.name} with a bearer token", way=S3WithToken(it.way)) for it in OBJECTS if isinstance(it.way, S3)]
+
+ROUTES = OBJECTS + WITH_TOKEN + REPLICAS + SNAPSHOTS + TABLES + DOCUMENTS + QUEUES + CONSOLE

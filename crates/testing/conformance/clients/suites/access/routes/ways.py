@@ -73,6 +73,21 @@ class S3(Way):
         return attempt
 
 
+class S3WithToken(Way):
+    """The request of an `S3` way, with a bearer token instead of a signature."""
+
+    face = "api-s3"
+    no_link = "a token makes no link"
+
+    def __init__(self, signed: S3) -> None:
+        self.signed = signed
+
+    def prepare(self, operation: str, scene: Scene, user: User) -> Attempt:
+        request = self.signed.request(scene)
+        request.headers["authorization"] = f"Bearer {user.token}"
+        return lambda: self.signed.send(scene, request)
+
+
 class Listening(S3):
     def send(self, scene: Scene, request: Request) -> Response:
         """Causes an event once the stream is open, and reads up to it."""
@@ -164,7 +179,7 @@ class PresignedSqs(Sqs):
 
 
 class Documents(Way):
-    """With a bearer token, which no other face takes."""
+    """With a bearer token."""
 
     face = "api-documents"
 

@@ -52,6 +52,13 @@ def getting_started(page: Page, cluster: Cluster) -> None:
     shell.enter(page.commands("Serve from real disks", 4, 5), **key)
 
 
+def tokens(page: Page, cluster: Cluster) -> None:
+    shell = new_machine(cluster)
+    shell.enter(["undercroft serve --data /mnt/disk1"])
+    token = printed(r"Bearer token: +(\S+)", shell.enter(page.commands("Use a token", 1)))
+    assert "hello" in shell.enter(page.commands("Use a token", 2), PRINTED_TOKEN=token)
+
+
 def replace(page: Page, cluster: Cluster) -> None:
     cluster.found()
     lost, survivor, third = cluster.machines
@@ -120,6 +127,7 @@ class Guide:
 
 GUIDES = {
     "getting-started": Guide("start/getting-started.md", getting_started),
+    "tokens": Guide("access/tokens.md", tokens),
     "replace": Guide("operate/replace.md", replace),
     "restore-in-place": Guide("operate/restore.md", restore_in_place, frozenset({"Rebuild a site", "Rehearse"})),
     "rebuild-a-site": Guide("operate/restore.md", recover, frozenset({"Restore in place", "Start from one replica"})),
