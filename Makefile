@@ -77,7 +77,7 @@ install: $(BINARY)
 	$(call generate,completions zsh,$(FOR_ZSH))
 	$(call generate,completions fish,$(FOR_FISH))
 	rm -rf "$(DOCUMENTS)/docs"
-	for page in LICENSE *.md $$(find docs -type f); do install -D -m 644 "$$page" "$(DOCUMENTS)/$$page" || exit; done
+	for page in LICENSE *.md $$(find docs deploy/grafana deploy/prometheus -type f); do install -D -m 644 "$$page" "$(DOCUMENTS)/$$page" || exit; done
 
 uninstall:
 	rm -rf "$(DOCUMENTS)"

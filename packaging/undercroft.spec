@@ -54,6 +54,7 @@ fi
 /usr/share/zsh/site-functions/_undercroft
 %doc /usr/share/man/man1/undercroft.1.gz
 %dir /usr/share/doc/undercroft
+%doc /usr/share/doc/undercroft/deploy
 %doc /usr/share/doc/undercroft/docs
 %doc /usr/share/doc/undercroft/*.md
 %license /usr/share/doc/undercroft/*LICENSE*

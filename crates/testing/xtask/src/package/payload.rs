@@ -11,8 +11,16 @@ use super::{ReleaseBuild, binary, licences, sbom, tools};
 /// The settings file of the .deb and the .rpm.
 pub(super) const SETTINGS: &str = "etc/undercroft/undercroft.toml";
 /// The manual and the pages that it links to. They keep their paths, which help texts and errors cite.
-pub(super) const MANUAL: [&str; 6] =
-    ["docs", "README.md", "CHANGELOG.md", "SECURITY.md", "ARCHITECTURE.md", "CONTRIBUTING.md"];
+pub(super) const MANUAL: [&str; 8] = [
+    "docs",
+    "deploy/grafana",
+    "deploy/prometheus",
+    "README.md",
+    "CHANGELOG.md",
+    "SECURITY.md",
+    "ARCHITECTURE.md",
+    "CONTRIBUTING.md",
+];
 /// The template's line for the drives, and the only setting that the packages make in its place.
 const DATA_TEMPLATE: &str = "\n#data = [\"DIR\"]\n";
 const DATA_SETTING: &str = "

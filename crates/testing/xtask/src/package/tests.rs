@@ -280,6 +280,21 @@ fn the_archive_for_docker_has_the_same_image_under_its_name() {
 }
 
 #[test]
+fn a_release_reaches_a_registry_and_the_forge() {
+    needs_packaging!(
+        Python,
+        Program("docker-registry"),
+        Program("helm"),
+        Program("jq"),
+        Program("openssl"),
+        Program("skopeo"),
+        Program("umoci")
+    );
+    ScratchShell::new("publish")
+        .run("\"$REPOSITORY/.venv/bin/python\" -B -m suites.deploy.publishing \"$OUT\"");
+}
+
+#[test]
 fn make_installs_a_given_program_without_cargo_and_uninstalls_it() {
     needs_packaging!();
     let shell = ScratchShell::new("make");

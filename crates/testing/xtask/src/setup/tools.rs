@@ -17,6 +17,7 @@ pub(super) const TOOLS: &[Tool] = &[
     debian("chromium-headless-shell", "chromium-headless-shell", VERSION_FLAG),
     debian("curl", "curl", VERSION_FLAG),
     debian("ip", "iproute2", Probe::Argument("-V")),
+    debian("jq", "jq", VERSION_FLAG),
     debian("openssl", "openssl", Probe::Argument("version")),
     debian("pebble", "pebble", Probe::Argument("-help")),
     debian("python3-venv", "python3-venv", Probe::PythonCode("import venv, ensurepip")),
@@ -31,6 +32,7 @@ pub(super) const TOOLS: &[Tool] = &[
     debian("zoneinfo", "tzdata", Probe::File("/usr/share/zoneinfo/UTC")),
     tool("postgres", Source::Postgres),
     unpacked("nats-server", "usr/sbin", "--version", &["nats-server"]),
+    unpacked("docker-registry", "usr/bin", "--version", &["docker-registry"]),
     unpacked("etcd", "usr/bin", "--version", &["etcd-server"]),
     unpacked("nginx", "usr/sbin", "-v", &["nginx"]),
     // Debian 13 moved promtool into a package of its own.
