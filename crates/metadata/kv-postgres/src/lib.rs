@@ -1,7 +1,7 @@
 //! The engine over a PostgreSQL that somebody runs already.
 //!
 //! One narrow table `records`, ordered by the bytes of its keys (`bytea` knows no collation), holds what owners
-//! store; beside it are the engine's own tables, see `schema.rs` and `docs/operate/postgres.md`. Any number of
+//! store; beside it are the engine's own tables, see `schema.rs` and `docs/internals/formats/databases.md`. Any number of
 //! processes may use one schema at once. What is not here: TLS, and any memory of what another process may change.
 //!
 //! **Writing.** One task per process takes what is queued and carries it out as one transaction of two round trips

@@ -1,5 +1,5 @@
 //! The tables, by version, and what brings a schema from one version to the next. The newest is described in
-//! `docs/operate/postgres.md`.
+//! `docs/internals/formats/databases.md`.
 //!
 //! A step is never changed once it was released: what it made exists. A change of the tables is a new step.
 

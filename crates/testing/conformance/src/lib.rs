@@ -1,8 +1,8 @@
 //! The harness of the black-box tests: it starts the real binary as a child process, drives it with real
-//! clients, kills it and starts it again. It is not linked into the product, and it knows the server only
-//! from outside: command line, standard output, HTTP, files.
+//! clients, kills it and starts it again. It is not linked into the product. Apart from [`fuzz`], it knows the
+//! server only from outside: command line, standard output, HTTP, files.
 //!
-//! See `README.md` beside this crate for what is covered and how to run one test.
+//! This crate's `README.md` says how to run one test.
 // A test program stands outside of the product's runtime: it has a clock, threads and files of its own.
 #![allow(clippy::disallowed_methods)]
 

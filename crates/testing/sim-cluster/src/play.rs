@@ -358,7 +358,7 @@ async fn collect(site: &Rc<Site>, clients: &Clients, operator: &Operator<'_>) ->
     };
 
     if site.had_rollback.get() {
-        // The shards that a snapshot brought back stay while their writers run; see docs/operate/health.md.
+        // The shards that a snapshot brought back stay while their writers run; see docs/reference/health.md.
         site.restart_all().await;
         heal(site, operator).await?;
     }

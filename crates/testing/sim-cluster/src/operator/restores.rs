@@ -55,7 +55,7 @@ impl Operator<'_> {
     }
 
     /// Gives up the backup if the disk that is destroyed now may have held its last shards. Health does not count the
-    /// blobs that were encoded again since, as docs/operate/health.md says.
+    /// blobs that were encoded again since, as docs/reference/health.md says.
     pub(super) fn note_destruction(&self) {
         self.backup.borrow_mut().take_if(|backup| backup.reencodings != self.reencodings());
     }

@@ -67,7 +67,7 @@ def main() -> None:
     parser.add_argument("--database", metavar="URL", help="an empty database for the metadata; default: the embedded store")
     options = parser.parse_args()
     if FORMER_BINARY == BINARY:
-        print("this build plays both releases; set UC_FORMER_BINARY to the program of 0.3")
+        print("this build plays both releases; set UC_FORMER_BINARY to the program of the former release")
     folder = Path(tempfile.mkdtemp(prefix="upgrade-"))
     # The OIDC provider uses the directory's certificate, and writes its signing key to the working directory.
     os.environ["UC_CERTIFICATE"] = options.ldap_certificate
