@@ -11,6 +11,7 @@ use runtime::Runtime;
 use runtime::disk::RealDisk;
 
 use crate::operator::remote_keys::RemoteKey;
+use crate::pipes;
 
 /// The flags for a backup that lies on an S3 server.
 #[derive(Clone, Debug, Default, Args)]
@@ -24,15 +25,18 @@ pub struct BackupSourceArgs {
 }
 
 impl BackupSourceArgs {
-    /// The source that `text` names: a URL, or else a path. Only a temporary key costs a request.
+    /// The source that `text` names: `-`, a URL, or else a path. Only a temporary key costs a request.
     ///
     /// # Errors
-    /// When a URL is malformed, or has no key.
+    /// When a URL is malformed or has no key, or standard input is a terminal.
     pub(crate) async fn source(
         &self,
         text: &Path,
         runtime: &Runtime,
     ) -> anyhow::Result<BackupSource> {
+        if pipes::is_dash(text) {
+            return Ok(BackupSource::Stdin(pipes::backup_input(std::io::stdin())?));
+        }
         let Some(url) = text.to_str().filter(|text| text.contains("://")) else {
             return Ok(BackupSource::Path(crate::places::absolute(text)?));
         };

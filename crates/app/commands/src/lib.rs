@@ -11,6 +11,7 @@ pub mod meta;
 pub mod mirror;
 pub mod operator;
 pub mod output;
+mod pipes;
 pub mod places;
 pub mod process;
 pub mod recover;

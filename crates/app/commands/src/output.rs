@@ -35,12 +35,17 @@ impl<R: Serialize> Render for WithText<'_, R> {
 /// # Errors
 /// When standard output is closed.
 pub fn print(reply: &impl Render, as_json: bool) -> anyhow::Result<()> {
+    write(rendered(reply, as_json)?.as_bytes())
+}
+
+/// The text that [`print()`] prints.
+pub(crate) fn rendered(reply: &impl Render, as_json: bool) -> anyhow::Result<String> {
     let mut text = String::new();
     match as_json {
         true => text = serde_json::to_string_pretty(reply)? + "\n",
         false => reply.render(&mut text)?,
     }
-    write(text.as_bytes())
+    Ok(text)
 }
 
 /// Writes `bytes` on standard output.

@@ -106,16 +106,15 @@ impl<O: Operation> Request for O {
         control: &'a Control,
         progress: &'a Progress,
     ) -> BoxFuture<'a, Result<Value, Refusal>> {
-        Box::pin(async move {
-            let reply = (*self).run(control, progress).await?;
-            serde_json::to_value(reply).map_err(|error| Refusal {
-                kind: ErrorKind::Internal,
-                message: format!(
-                    "the operation succeeded, but its reply has no JSON form: {error}"
-                ),
-            })
-        })
+        Box::pin(async move { reply_as_json((*self).run(control, progress).await?) })
     }
+}
+
+pub(crate) fn reply_as_json(reply: impl Serialize) -> Result<Value, Refusal> {
+    serde_json::to_value(reply).map_err(|error| Refusal {
+        kind: ErrorKind::Internal,
+        message: format!("the operation succeeded, but its reply has no JSON form: {error}"),
+    })
 }
 
 /// Runs requests for a face. [`Control`] is the implementation; tests of faces substitute their own.

@@ -48,6 +48,7 @@ mod network;
 mod one_address;
 mod operator;
 mod outside;
+mod pipes;
 mod programs;
 mod proxied;
 mod quotas;

@@ -3,22 +3,28 @@
 mod text;
 
 use std::io::IsTerminal as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
-use control::metadata::{self, Backup, ForcePlan, KeepOrphans, RemoveHold, RestorePlan, Verify};
+use control::StorePlace;
+use control::metadata::{
+    self, Backup, ForcePlan, KeepOrphans, RemoveHold, RestorePlan, STANDARD_OUTPUT, Verify,
+};
 use control::transport::client;
 use host::keyring::COPY;
 use host::places::META_INSIDE;
+use keys::Keyring;
 use tenancy::Secret;
 use types::NodeId;
 
 use crate::backup_source::BackupSourceArgs;
 use crate::check::{self, CheckArgs};
-use crate::output::{WithText, print, progress};
+use crate::fetched_backup::copy_dirs;
+use crate::output::{WithText, print, progress, rendered};
+use crate::pipes::{self, BackupOutput};
 use crate::places::{home_paths, keyring_at};
 use crate::store::{RequestScope, StoreArgs};
 
@@ -88,9 +94,9 @@ pub struct VerifyArgs {
 /// `backup`.
 #[derive(Debug, Args)]
 pub struct BackupArgs {
-    /// File to create; it must not exist.
+    /// New file to create, or - for standard output.
     ///
-    /// It contains names and small objects, so protect it like the drives.
+    /// It contains names and small objects, so protect it like the drives. With -, the summary goes to standard error.
     #[arg(value_name = "FILE")]
     file: PathBuf,
     /// How long to keep the shards that the backup needs.
@@ -106,7 +112,7 @@ pub struct BackupArgs {
 /// `restore`.
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
-    /// Backup: a file, a directory or drive with backups, or the URL of a bucket with backups.
+    /// Backup: a file, a directory or drive with backups, the URL of a bucket with backups, or - for standard input.
     #[arg(
         value_name = "FILE",
         required_unless_present_any = ["force_from", "lost"],
@@ -211,6 +217,9 @@ async fn status(args: PlainArgs) -> anyhow::Result<ExitCode> {
 }
 
 async fn backup(BackupArgs { file, retain, plain }: BackupArgs) -> anyhow::Result<()> {
+    if pipes::is_dash(&file) {
+        return backup_to_stdout(retain, plain).await;
+    }
     let file = std::path::absolute(&file)
         .with_context(|| format!("{} is no usable path", file.display()))?;
     let request = Backup { file: file.clone(), retain_s: retain.as_secs() };
@@ -218,6 +227,15 @@ async fn backup(BackupArgs { file, retain, plain }: BackupArgs) -> anyhow::Resul
         metadata::backup(&plain.store.resolve_running(RequestScope::Cluster)?, request, &progress)
             .await?;
     print(&WithText { text: text::backup(&file, &summary), reply: &summary }, plain.json)
+}
+
+async fn backup_to_stdout(retain: Duration, plain: PlainArgs) -> anyhow::Result<()> {
+    let mut output = BackupOutput::new(std::io::stdout())?;
+    let place = plain.store.resolve_running(RequestScope::Cluster)?;
+    let summary = metadata::stream_backup(&place, retain.as_secs(), &mut output, &progress).await?;
+    let text = text::backup(Path::new(STANDARD_OUTPUT), &summary);
+    eprint!("{}", rendered(&WithText { text, reply: &summary }, plain.json)?);
+    Ok(())
 }
 
 async fn restore(args: RestoreArgs) -> anyhow::Result<()> {
@@ -244,17 +262,29 @@ async fn restore(args: RestoreArgs) -> anyhow::Result<()> {
         accept(&[], "Go on without them?")?;
         return print(&metadata::declare_lost(&place, lost).await?, plain.json);
     };
-    // A plain backup needs no keyring, so a missing one is left to the decryption to report.
-    let keyring = keyring.unwrap_or_else(|| keyring_at(&place.mode, &place.meta));
-    let drives = home_paths(&place.mode, &place.meta)?.drives;
-    let copies: Vec<_> = drives.iter().map(|drive| drive.join(META_INSIDE).join(COPY)).collect();
-    let keyrings = host::keyring::usable(&keyring, &copies);
+    let keyring = backup_keyring(&place, keyring)?;
     let backup =
-        source.fetch(&file, keyrings.first(), &std::env::temp_dir(), &place.runtime).await?;
+        source.fetch(&file, keyring.as_ref(), &copy_dirs(&place.meta), &place.runtime).await?;
     let plan = RestorePlan::new(&place, backup.path(), metadata_replicas, &lost).await?;
     eprintln!("{}", plan.notice());
     accept(&plan.warnings, "Restore?")?;
     print(&plan.execute(&progress).await?, plain.json)
+}
+
+/// The keyring that decrypts a backup: the `named` file, else that of the store. A plain backup needs none, so the
+/// decryption reports a missing one.
+fn backup_keyring(place: &StorePlace, named: Option<PathBuf>) -> anyhow::Result<Option<Keyring>> {
+    if let Some(file) = &named {
+        // Whatever its mode: Docker and Kubernetes mount secrets readable by all users, and no server gets this file.
+        match host::keyring::read_saved(&*place.disk, file) {
+            Ok(keyring) => return Ok(Some(keyring)),
+            Err(error) => eprintln!("{} is no usable keyring: {error:#}", file.display()),
+        }
+    }
+    let file = named.unwrap_or_else(|| keyring_at(&place.mode, &place.meta));
+    let drives = home_paths(&place.mode, &place.meta)?.drives;
+    let copies: Vec<_> = drives.iter().map(|drive| drive.join(META_INSIDE).join(COPY)).collect();
+    Ok(host::keyring::usable(&file, &copies).into_iter().next())
 }
 
 /// The exit code is that of `undercroft check`.
@@ -314,10 +344,12 @@ async fn copy(CopyArgs { from, to, metadata_replicas, plain }: CopyArgs) -> anyh
     print(&metadata::copy(&place, from, to, metadata_replicas, &progress).await?, plain.json)
 }
 
-/// Asks the operator. Without a terminal the answer is no.
+/// Asks the operator. Without a terminal the answer is no, so a stream with a backup can never agree.
 pub(crate) fn confirmed(question: &str) -> anyhow::Result<bool> {
     if !std::io::stdin().is_terminal() {
-        eprintln!("{question} There is no terminal to answer on: give --yes to agree.");
+        eprintln!(
+            "{question} Standard input is no terminal, so you cannot answer: give --yes to agree."
+        );
         return Ok(false);
     }
     eprint!("{question} Type yes to agree: ");

@@ -1,5 +1,6 @@
 //! `undercroft recover`: the flags, the questions to the operator and the exit code. The work is in `control::metadata`.
 
+mod drill_folder;
 mod text;
 
 use std::path::{Path, PathBuf};
@@ -9,6 +10,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, bail};
 use clap::Args;
 use control::StorePlace;
+use control::backups::FetchedBackup;
 use control::metadata::{
     self, DoubtfulVersions, Drill, KeyringSources, Keyrings, LaterVersions, MissingVersion,
     RecoveryNote, RecoveryPlan, RecoveryStatus, RehearsalDepth,
@@ -19,9 +21,12 @@ use runtime::Runtime;
 use runtime::disk::{Disk, RealDisk};
 use serde::Serialize;
 
+use self::drill_folder::DrillFolder;
 use crate::backup_source::BackupSourceArgs;
+use crate::fetched_backup::copy_dirs;
 use crate::meta::confirmed;
 use crate::output::{self, Render, WithText, print, progress};
+use crate::pipes;
 use crate::places::absolute;
 use crate::store::{RequestScope, StoreArgs};
 
@@ -31,7 +36,7 @@ const JSON_VERSIONS_MAX: usize = 10_000;
 /// `recover`.
 #[derive(Debug, Args)]
 pub struct RecoverArgs {
-    /// Backup: a file, a directory or drive with backups, or the URL of a bucket with backups.
+    /// Backup: a file, a directory or drive with backups, the URL of a bucket with backups, or - for standard input.
     ///
     /// Give it on the first machine while that is stopped. Once the cluster runs, repeat the command without it.
     #[arg(value_name = "BACKUP")]
@@ -75,6 +80,12 @@ pub struct RecoverArgs {
     outbound: OutboundOptions,
     #[command(flatten)]
     store: StoreArgs,
+}
+
+/// A verified backup, and the keyrings that may open its records.
+struct OpenedBackup {
+    fetched: FetchedBackup,
+    keyrings: Keyrings,
 }
 
 /// Prints each missing version at once, or keeps the first ones for the JSON document.
@@ -142,7 +153,15 @@ impl RecoverArgs {
             return self.rehearse(backup, spare).await;
         }
         let place = self.store.clone().resolve()?;
-        let source = source_name(backup)?;
+        // Only its content tells one stream from another, so a stream is read before all else.
+        let piped = match pipes::is_dash(backup) {
+            true => Some(self.open(&place, backup).await?),
+            false => None,
+        };
+        let source = match &piped {
+            Some(opened) => stream_name(&opened.fetched),
+            None => source_name(backup)?,
+        };
         let note = RecoveryNote::read(&place)?.filter(|note| note.source == source);
         match (metadata::recovery_status(&place).await?, note) {
             (Some(status), Some(_)) => self.finish(&place, &status).await,
@@ -154,7 +173,13 @@ impl RecoverArgs {
                 eprintln!("{}", text::already_founded(&place, &self.store));
                 Ok(true)
             }
-            (None, None) => self.found(&place, backup, source).await.map(|()| true),
+            (None, None) => {
+                let opened = match piped {
+                    Some(opened) => opened,
+                    None => self.open(&place, backup).await?,
+                };
+                self.found(&place, opened, source).await.map(|()| true)
+            }
         }
     }
 
@@ -164,16 +189,24 @@ impl RecoverArgs {
         Ok(KeyringSources { saved, own })
     }
 
-    async fn found(&self, place: &StorePlace, backup: &Path, source: String) -> anyhow::Result<()> {
-        let sources = self.keyring_sources()?;
+    async fn open(&self, place: &StorePlace, backup: &Path) -> anyhow::Result<OpenedBackup> {
         let drives = match &place.mode {
             Mode::Serve { data, .. } => data.as_slice(),
             Mode::Dev { .. } => &[],
         };
-        let keyrings = Keyrings::read(&*place.disk, &sources, drives)?;
-        let temporary = std::env::temp_dir();
-        let fetched =
-            self.source.fetch(backup, keyrings.first(), &temporary, &place.runtime).await?;
+        let keyrings = Keyrings::read(&*place.disk, &self.keyring_sources()?, drives)?;
+        let dirs = copy_dirs(&place.meta);
+        let fetched = self.source.fetch(backup, keyrings.first(), &dirs, &place.runtime).await?;
+        Ok(OpenedBackup { fetched, keyrings })
+    }
+
+    async fn found(
+        &self,
+        place: &StorePlace,
+        OpenedBackup { fetched, keyrings }: OpenedBackup,
+        source: String,
+    ) -> anyhow::Result<()> {
+        let sources = self.keyring_sources()?;
         let plan = RecoveryPlan::new(place, fetched.path(), &sources, keyrings).await?;
         eprintln!("{}", plan.notice());
         plan.warnings.iter().for_each(|warning| eprintln!("{warning}"));
@@ -223,9 +256,9 @@ impl RecoverArgs {
         let spare = absolute(spare)?;
         Drill::check_spare(&disk, &spare)?;
         let keyrings = Keyrings::read(&*disk, &self.keyring_sources()?, &self.old_drives)?;
-        let fetched = self.source.fetch(backup, keyrings.first(), &spare, &runtime).await?;
-        let store = tempfile::Builder::new().prefix("undercroft-drill-").tempdir_in(&spare);
-        let store = store.with_context(|| format!("cannot write to {}", spare.display()))?;
+        let dirs = std::slice::from_ref(&spare);
+        let fetched = self.source.fetch(backup, keyrings.first(), dirs, &runtime).await?;
+        let store = DrillFolder::create(&spare)?;
         let drill = Drill {
             file: fetched.path(),
             spare: store.path(),
@@ -241,6 +274,11 @@ impl RecoverArgs {
         missing.end(&report)?;
         Ok(report.is_complete())
     }
+}
+
+fn stream_name(backup: &FetchedBackup) -> String {
+    let header = &backup.summary.header;
+    format!("{}: cluster {}, made at {} ms", backup.origin, header.cluster, header.made_at.0)
 }
 
 /// The backup in one spelling, wherever the command runs.

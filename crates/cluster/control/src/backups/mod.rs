@@ -17,6 +17,7 @@ mod held;
 pub(crate) mod last;
 mod name;
 mod operations;
+mod plain_copy;
 mod remote;
 mod schedule;
 mod source;

@@ -2,14 +2,15 @@
 //!
 //! It needs no server and no store, and it only reads its source.
 
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use anyhow::{Context as _, anyhow, bail};
+use anyhow::{Context as _, anyhow, ensure};
 use bytes::Bytes;
 use host::home::KEYRING;
 use keys::Keyring;
-use kv::transfer::{BackupFile, Summary, TransferError, verify_file};
+use kv::transfer::{Damage, StreamVerifier, Summary, verify_file};
 use runtime::disk::{Disk, File};
 use runtime::off_the_runtime;
 use types::units::ByteSize;
@@ -18,6 +19,7 @@ use super::bucket::{BackupBucket, ObjectReader};
 use super::choice::{self, Choice};
 use super::encrypted::{self, BackupDecryptor, DecryptError};
 use super::name::BackupForm;
+use super::plain_copy::PlainCopy;
 use crate::operation::Progress;
 
 const PIECE_BYTES: usize = 1 << 20;
@@ -29,66 +31,59 @@ pub enum BackupSource {
     Path(PathBuf),
     /// An object, or a folder that a schedule has filled.
     Bucket(BackupBucket),
+    /// The command's standard input, with a plain or an encrypted backup.
+    Stdin(Box<dyn Read + Send>),
 }
 
-/// A plain backup that was verified. Dropping it removes the file if that is a temporary copy.
+/// A plain backup that was verified. Dropping it frees the file if that is a temporary copy.
 pub struct FetchedBackup {
     /// The path or URL of the backup that was chosen.
     pub origin: String,
     /// What the backup holds.
     pub summary: Summary,
     path: PathBuf,
-    /// The disk of a temporary copy.
-    copy_on: Option<Arc<dyn Disk>>,
+    /// Keeps `path` valid.
+    _copy: Option<PlainCopy>,
 }
 
 /// The means of one fetch.
 struct Fetch<'a> {
     disk: &'a Arc<dyn Disk>,
     keyring: Option<&'a Keyring>,
-    scratch: &'a Path,
+    copy_dirs: &'a [PathBuf],
     progress: &'a Progress,
 }
 
 enum BackupReader<'a> {
     File { file: Box<dyn File>, offset: u64, len_bytes: u64 },
     Object(Box<ObjectReader<'a>>),
+    Stream(Box<dyn Read + Send>),
 }
 
 impl BackupSource {
-    /// Chooses the newest backup of the source and verifies it. A backup that is encrypted or remote is first copied, in
-    /// plain, into the directory `scratch`, which is created then. Without a `keyring`, a default backup is opened with
-    /// the keyring on its drive.
+    /// Chooses the newest backup of the source and verifies it. Any but a plain file is first copied, in plain, to the
+    /// first of `copy_dirs` that has room; the copy is on the real disk. Without a `keyring`, a default backup is opened
+    /// with the keyring on its drive.
     ///
     /// # Errors
     /// When the source has no backup or those of several clusters, or the chosen backup cannot be used. The message
     /// then names the next older one.
     #[runtime::boxed]
     pub async fn fetch(
-        &self,
+        self,
         disk: &Arc<dyn Disk>,
         keyring: Option<&Keyring>,
-        scratch: &Path,
+        copy_dirs: &[PathBuf],
         progress: &Progress,
     ) -> anyhow::Result<FetchedBackup> {
-        let fetch = Fetch { disk, keyring, scratch, progress };
+        let fetch = Fetch { disk, keyring, copy_dirs, progress };
         match self {
-            Self::Path(path) => fetch.path(path).await,
-            Self::Bucket(bucket) => fetch.bucket(bucket).await,
+            Self::Path(path) => fetch.path(&path).await,
+            Self::Bucket(bucket) => fetch.bucket(&bucket).await,
+            Self::Stdin(stream) => {
+                fetch.copy(BackupReader::Stream(stream), "standard input".to_owned()).await
+            }
         }
-    }
-}
-
-impl BackupSource {
-    /// Whether [`Self::fetch`] will write a copy. It writes none of a source that it cannot read. Blocks.
-    pub fn needs_copy(&self, disk: &dyn Disk) -> bool {
-        let Self::Path(path) = self else { return true };
-        let file = match choice::in_directory(disk, path) {
-            Ok(Some(choice)) => PathBuf::from(choice.newest),
-            Ok(None) => path.clone(),
-            Err(_) => return false,
-        };
-        choice::beginning(disk, &file).is_ok_and(|beginning| encrypted::is_encrypted(&beginning))
     }
 }
 
@@ -96,16 +91,6 @@ impl FetchedBackup {
     /// The plain file.
     pub fn path(&self) -> &Path {
         &self.path
-    }
-}
-
-impl Drop for FetchedBackup {
-    fn drop(&mut self) {
-        if let Some(disk) = &self.copy_on
-            && let Err(error) = off_the_runtime(|| disk.remove(&self.path))
-        {
-            tracing::warn!(file = %self.path.display(), %error, "a plain copy of the backup stays");
-        }
     }
 }
 
@@ -123,7 +108,7 @@ impl Fetch<'_> {
         let beginning = off_the_runtime(|| choice::beginning(&**self.disk, path));
         if !encrypted::is_encrypted(&beginning.with_context(|| format!("cannot read {origin}"))?) {
             let summary = off_the_runtime(|| verify_file(&**self.disk, path))?;
-            return Ok(FetchedBackup { origin, summary, path: path.to_owned(), copy_on: None });
+            return Ok(FetchedBackup { origin, summary, path: path.to_owned(), _copy: None });
         }
         let file = off_the_runtime(|| self.disk.open(path, false))?;
         let len_bytes = off_the_runtime(|| file.len())?;
@@ -166,13 +151,15 @@ impl Fetch<'_> {
     ) -> anyhow::Result<FetchedBackup> {
         let unusable = |error: DecryptError| anyhow!("{origin} cannot be used: {error}");
         let unreadable = || format!("cannot read {origin}");
+        let damaged = |damage: Damage| anyhow!("{origin} cannot be used: {damage}");
         let mut piece = reader.beginning().await.with_context(unreadable)?;
+        ensure!(!piece.is_empty(), "{origin} cannot be used: it is empty");
         // A writer to the bucket must not pass off a plain file, which nothing authenticates.
         let is_encrypted = encrypted::is_encrypted(&piece)
             || BackupForm::of_name(&origin) == Some(BackupForm::Encrypted);
         let mut decryptor = is_encrypted.then(|| BackupDecryptor::new(self.keyring));
-        let path = self.scratch.join("fetched-backup.plain");
-        let mut copy = None;
+        let mut verifier = StreamVerifier::default();
+        let mut copy = off_the_runtime(|| PlainCopy::create(self.copy_dirs))?;
         let mut read_bytes = 0;
         loop {
             self.report(read_bytes, read_bytes + piece.len() as u64, reader.len_bytes());
@@ -180,40 +167,17 @@ impl Fetch<'_> {
             if let Some(decryptor) = &mut decryptor {
                 piece = decryptor.decrypt(&piece).map_err(unusable)?.into();
             }
-            // The copy begins only after the header was accepted, so a wrong keyring changes nothing.
-            let file = match &mut copy {
-                Some(file) => file,
-                None => copy.insert(off_the_runtime(|| self.create_copy(&path))?),
-            };
-            off_the_runtime(|| file.append(&piece)).with_context(|| self.cannot_copy())?;
+            // First, so that a stream of something else cannot fill the disk.
+            verifier.feed(&piece).map_err(damaged)?;
+            off_the_runtime(|| copy.append(&piece))?;
             match reader.next_piece().await.with_context(unreadable)? {
                 Some(next) => piece = next,
                 None => break,
             }
         }
         decryptor.map(BackupDecryptor::finish).transpose().map_err(unusable)?;
-        let copy = copy.with_context(unreadable)?;
-        let summary = match off_the_runtime(|| copy.finish(None)) {
-            Err(TransferError::Damaged { damage, .. }) => {
-                bail!("{origin} cannot be used: {damage}")
-            }
-            finished => finished?,
-        };
-        Ok(FetchedBackup { origin, summary, path, copy_on: Some(self.disk.clone()) })
-    }
-
-    /// Replaces the copy that a killed command has left.
-    fn create_copy(&self, path: &Path) -> anyhow::Result<BackupFile> {
-        let cannot = || self.cannot_copy();
-        self.disk.create_dir_all(self.scratch).with_context(cannot)?;
-        if self.disk.exists(path).with_context(cannot)? {
-            self.disk.remove(path).with_context(cannot)?;
-        }
-        Ok(BackupFile::create(self.disk.clone(), path)?)
-    }
-
-    fn cannot_copy(&self) -> String {
-        format!("cannot write a plain copy of the backup into {}", self.scratch.display())
+        let summary = verifier.finish().map_err(damaged)?;
+        Ok(FetchedBackup { origin, summary, path: copy.path(), _copy: Some(copy) })
     }
 
     fn report(&self, before: u64, now: u64, len_bytes: Option<u64>) {
@@ -239,6 +203,12 @@ impl BackupReader<'_> {
     async fn next_piece(&mut self) -> anyhow::Result<Option<Bytes>> {
         match self {
             Self::Object(reader) => Ok(reader.next_piece().await?),
+            Self::Stream(stream) => {
+                let mut piece = Vec::with_capacity(PIECE_BYTES);
+                let len =
+                    off_the_runtime(|| stream.take(PIECE_BYTES as u64).read_to_end(&mut piece))?;
+                Ok((len > 0).then(|| piece.into()))
+            }
             Self::File { file, offset, len_bytes } => {
                 let len = (*len_bytes - *offset).min(PIECE_BYTES as u64) as usize;
                 let piece = off_the_runtime(|| file.read_vec(len, *offset, true))?;
@@ -252,6 +222,7 @@ impl BackupReader<'_> {
         match self {
             Self::Object(reader) => reader.len_bytes,
             Self::File { len_bytes, .. } => Some(*len_bytes),
+            Self::Stream(_) => None,
         }
     }
 }

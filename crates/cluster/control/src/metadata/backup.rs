@@ -1,14 +1,15 @@
 //! Backups of the metadata. A hold keeps the shards that a backup names from garbage collection.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use host::cluster::AtRest;
 use host::records::commit_alone;
-use kv::transfer::{Summary, backup_file};
+use kv::transfer::{OnProgress, Sink, Summary, backup_file, backup_stream};
 use kv::{Batch, Kv, KvError};
 use runtime::ProvenClock;
+use runtime::disk::Disk;
 use serde::{Deserialize, Serialize};
 use types::{Revision, UnixMillis};
 
@@ -21,12 +22,16 @@ use crate::operation::{Operation, Progress};
 use crate::place::StorePlace;
 use crate::transport::client;
 
+/// Stands for the file of a streamed backup in its hold and in health.
+pub const STANDARD_OUTPUT: &str = "(standard output)";
+
 /// The longest time that writing a backup may take. The hold of an interrupted backup expires this much later than requested.
 const WRITING_MAX_S: u64 = 24 * 3600;
 
 const NO_HOLD: &str =
     "no backup was made, because its hold cannot be recorded (--retain 0 makes one without a hold)";
 const NO_BACKUP: &str = "no backup was made, and no file of that name";
+const NO_STREAM: &str = "no backup was made, so discard the output";
 const HOLD_ENDS_LATE: &str =
     "the backup was made, but its hold may end up to a day late: see `undercroft meta holds`";
 
@@ -60,6 +65,17 @@ pub struct BackupSummary {
     pub retain_s: u64,
 }
 
+/// One backup, of a running or a stopped store.
+pub(crate) struct BackupJob<'a> {
+    target: BackupTarget<'a>,
+    retain_s: u64,
+}
+
+enum BackupTarget<'a> {
+    File(&'a Path),
+    Stream(&'a mut dyn Sink),
+}
+
 /// Backs up a running or stopped store.
 ///
 /// # Errors
@@ -72,8 +88,27 @@ pub async fn backup(
     match client::call(&place.meta, &request, progress).await? {
         Some(summary) => Ok(summary),
         None => {
-            with_stopped(place, async |store| request.run_stopped(place, store, progress).await)
-                .await
+            let job = request.job();
+            with_stopped(place, async |store| job.run_stopped(place, store, progress).await).await
+        }
+    }
+}
+
+/// Backs up a running or stopped store into the command's standard output, `sink`. It writes no file.
+///
+/// # Errors
+/// [`MetadataError`]. If `sink` fails, the backup leaves no hold and no record.
+pub async fn stream_backup(
+    place: &StorePlace,
+    retain_s: u64,
+    sink: &mut dyn Sink,
+    progress: &Progress,
+) -> Result<BackupSummary, MetadataError> {
+    match client::stream_backup(&place.meta, retain_s, sink, progress).await? {
+        Some(summary) => Ok(summary),
+        None => {
+            let job = BackupJob::streamed(sink, retain_s);
+            with_stopped(place, async |store| job.run_stopped(place, store, progress).await).await
         }
     }
 }
@@ -84,26 +119,59 @@ impl Operation for Backup {
     type Error = MetadataError;
 
     async fn run(self, control: &Control, progress: &Progress) -> Result<Self::Reply, Self::Error> {
+        self.job().run(control, progress).await
+    }
+}
+
+impl Backup {
+    fn job(&self) -> BackupJob<'_> {
+        BackupJob { target: BackupTarget::File(&self.file), retain_s: self.retain_s }
+    }
+}
+
+impl BackupTarget<'_> {
+    async fn write(
+        &mut self,
+        kv: &dyn Kv,
+        cluster: &str,
+        now: UnixMillis,
+        disk: &Arc<dyn Disk>,
+        progress: OnProgress<'_>,
+    ) -> Result<Summary, MetadataError> {
+        match self {
+            Self::File(path) => backup_file(kv, cluster, now, disk.clone(), path, progress)
+                .await
+                .or_outcome(NO_BACKUP),
+            Self::Stream(sink) => {
+                backup_stream(kv, cluster, now, *sink, progress).await.or_outcome(NO_STREAM)
+            }
+        }
+    }
+}
+
+impl<'a> BackupJob<'a> {
+    pub(crate) fn streamed(sink: &'a mut dyn Sink, retain_s: u64) -> Self {
+        Self { target: BackupTarget::Stream(sink), retain_s }
+    }
+
+    pub(crate) async fn run(
+        mut self,
+        control: &Control,
+        progress: &Progress,
+    ) -> Result<BackupSummary, MetadataError> {
         let Control { engine, runtime, store, .. } = control;
         if let Err(error) = engine.drop_ended_holds().await {
             tracing::warn!(%error, "holds that have ended stay listed");
         }
         let now = runtime.clock.now();
         let hold_clock = HoldClock::of(control);
-        let hold = match self.first_expiry(&hold_clock).await {
+        let hold = match first_expiry(self.retain_s, &hold_clock).await {
             Some(until) => Some(engine.put_hold(&self.reason(), until).await.or_outcome(NO_HOLD)?),
             None => None,
         };
         let mut progress = record_progress("backup", runtime, progress);
-        let written = backup_file(
-            &*control.kv,
-            &store.cluster,
-            now,
-            store.disk.clone(),
-            &self.file,
-            &mut progress,
-        )
-        .await;
+        let written =
+            self.target.write(&*control.kv, &store.cluster, now, &store.disk, &mut progress).await;
         match (hold, &written) {
             (None, _) => {}
             // On failure the hold expires by itself.
@@ -116,9 +184,10 @@ impl Operation for Backup {
                 }
             }
         }
-        let written = written.or_outcome(NO_BACKUP)?;
+        let written = written?;
+        let location = self.location();
         let recorded = async {
-            if let Some(batch) = self.recording(&*control.kv, now).await? {
+            if let Some(batch) = recording(&*control.kv, location, now).await? {
                 kv::commit_known(&*control.kv, (control.writer)(), batch).await?;
             }
             Ok(())
@@ -126,12 +195,10 @@ impl Operation for Backup {
         recorded.await.unwrap_or_else(warn_unrecorded);
         Ok(self.summary(written, hold))
     }
-}
 
-impl Backup {
     /// The hold takes effect at the store's next start.
     async fn run_stopped(
-        &self,
+        mut self,
         place: &StorePlace,
         store: &AtRest,
         progress: &Progress,
@@ -143,15 +210,14 @@ impl Backup {
         let last_run = host::clock::remembered(&*place.disk, &place.meta).ok().flatten();
         let clock = ProvenClock::new(runtime.clock.clone(), last_run);
         let hold_clock = HoldClock::without_peers(Arc::new(clock));
-        let hold = match self.first_expiry(&hold_clock).await {
+        let hold = match first_expiry(self.retain_s, &hold_clock).await {
             Some(until) => {
                 Some(holds::put(&kv, self.reason(), until, runtime).await.or_outcome(NO_HOLD)?)
             }
             None => None,
         };
         let mut progress = record_progress("backup", runtime, progress);
-        let written =
-            backup_file(&*kv, cluster, now, place.disk.clone(), &self.file, &mut progress).await;
+        let written = self.target.write(&*kv, cluster, now, &place.disk, &mut progress).await;
         match (hold, &written) {
             (None, _) => {}
             // On failure the hold expires by itself.
@@ -163,9 +229,10 @@ impl Backup {
                 holds::end_at(&kv, hold, until, runtime).await.or_outcome(HOLD_ENDS_LATE)?;
             }
         }
-        let written = written.or_outcome(NO_BACKUP)?;
+        let written = written?;
+        let location = self.location();
         let recorded = async {
-            if let Some(batch) = self.recording(&*kv, now).await? {
+            if let Some(batch) = recording(&*kv, location, now).await? {
                 commit_alone(kv.clone(), runtime.clone(), batch).await?;
             }
             Ok(())
@@ -174,20 +241,15 @@ impl Backup {
         Ok(self.summary(written, hold))
     }
 
-    async fn recording(&self, kv: &dyn Kv, now: UnixMillis) -> Result<Option<Batch>, KvError> {
-        last::recording(kv, self.file.display().to_string(), now, Promise::EndedIfOverdue).await
+    fn location(&self) -> String {
+        match &self.target {
+            BackupTarget::File(path) => path.display().to_string(),
+            BackupTarget::Stream(_) => STANDARD_OUTPUT.to_owned(),
+        }
     }
 
     fn reason(&self) -> String {
-        format!("backup {}", self.file.display())
-    }
-
-    /// The hold's expiry while the backup is written; `None` if the backup has no hold.
-    async fn first_expiry(&self, clock: &HoldClock) -> Option<UnixMillis> {
-        if self.retain_s == 0 {
-            return None;
-        }
-        Some(clock.after(Duration::from_secs(self.retain_s.saturating_add(WRITING_MAX_S))).await)
+        format!("backup {}", self.location())
     }
 
     fn summary(&self, written: Summary, hold: Option<u64>) -> BackupSummary {
@@ -202,6 +264,22 @@ impl Backup {
             retain_s: self.retain_s,
         }
     }
+}
+
+async fn recording(
+    kv: &dyn Kv,
+    location: String,
+    now: UnixMillis,
+) -> Result<Option<Batch>, KvError> {
+    last::recording(kv, location, now, Promise::EndedIfOverdue).await
+}
+
+/// The hold's expiry while the backup is written; `None` if the backup has no hold.
+async fn first_expiry(retain_s: u64, clock: &HoldClock) -> Option<UnixMillis> {
+    if retain_s == 0 {
+        return None;
+    }
+    Some(clock.after(Duration::from_secs(retain_s.saturating_add(WRITING_MAX_S))).await)
 }
 
 /// The backup is good without its record, which a full store refuses.

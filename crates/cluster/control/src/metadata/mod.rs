@@ -20,10 +20,12 @@ mod status;
 mod verify;
 
 pub use adoption::ShardSearch;
-pub use backup::{Backup, BackupSummary, backup};
+pub(crate) use backup::BackupJob;
+pub use backup::{Backup, BackupSummary, STANDARD_OUTPUT, backup, stream_backup};
 pub use copy::{CopiedAtRest, CopySummary, copy, parse_location};
 pub use error::MetadataError;
 pub use holds::{HoldInfo, HoldList, ListHolds, RemoveHold, RemovedHold, list_holds, remove_hold};
+pub use kv::transfer::Sink as BackupSink;
 pub use live_move::{CHANGES_WAIT, MoveMetadata, MovedLive};
 pub use orphans::{
     FindOrphans, KeepOrphans, OrphanCollection, OrphanReport, OrphansKept, OrphansReleased,

@@ -3,12 +3,16 @@
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use kv::transfer::Sink;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixStream;
 use tokio::net::unix::UCred;
 
 use crate::operation::{Operation, Progress};
-use crate::transport::protocol::{Line, SOCKET, encode, short_path};
+use crate::transport::backup_stream::{STREAM_BACKUP, StreamArguments};
+use crate::transport::protocol::{Line, Receipt, SOCKET, encode, short_path};
 
 /// A request through the control socket failed.
 #[derive(Debug, thiserror::Error)]
@@ -42,24 +46,67 @@ pub async fn call<O: Operation>(
     request: &O,
     progress: &Progress,
 ) -> Result<Option<O::Reply>, ClientError> {
+    exchange(meta, O::NAME, request, None, progress).await
+}
+
+/// As [`call`], for a backup that the server streams into `sink`.
+pub(crate) async fn stream_backup<R: DeserializeOwned>(
+    meta: &Path,
+    retain_s: u64,
+    sink: &mut dyn Sink,
+    progress: &Progress,
+) -> Result<Option<R>, ClientError> {
+    exchange(meta, STREAM_BACKUP, &StreamArguments { retain_s }, Some(sink), progress).await
+}
+
+async fn exchange<R: DeserializeOwned>(
+    meta: &Path,
+    name: &str,
+    request: &impl Serialize,
+    mut sink: Option<&mut dyn Sink>,
+    progress: &Progress,
+) -> Result<Option<R>, ClientError> {
     let stream = connect_if_running(meta).await;
     let stream = stream.map_err(|error| ClientError::Connect(meta.join(SOCKET), error))?;
     let Some(stream) = stream else { return Ok(None) };
     let (input, mut output) = stream.into_split();
     let arguments = serde_json::to_value(request).map_err(ClientError::Request)?;
-    let message = format!("{}\n", encode(O::NAME, arguments));
+    let message = format!("{}\n", encode(name, arguments));
     output.write_all(message.as_bytes()).await?;
-    let mut lines = BufReader::new(input).lines();
-    while let Some(line) = lines.next_line().await? {
-        match serde_json::from_str(&line).map_err(ClientError::Reply)? {
-            Line::Progress(text) => progress(&text),
-            Line::Done(reply) => {
+    let mut input = BufReader::new(input);
+    loop {
+        let mut line = String::new();
+        if input.read_line(&mut line).await? == 0 {
+            return Err(ClientError::Ended);
+        }
+        let written = match (serde_json::from_str(&line).map_err(ClientError::Reply)?, &mut sink) {
+            (Line::Progress(text), _) => {
+                progress(&text);
+                continue;
+            }
+            (Line::Done(reply), _) => {
                 return serde_json::from_value(reply).map(Some).map_err(ClientError::Reply);
             }
-            Line::Error(message) => return Err(ClientError::Refused(message)),
-        }
+            (Line::Error(message), _) => return Err(ClientError::Refused(message)),
+            (Line::Piece(len_bytes), Some(sink)) => {
+                let mut piece = Vec::new();
+                if (&mut input).take(len_bytes as u64).read_to_end(&mut piece).await? < len_bytes {
+                    return Err(ClientError::Ended);
+                }
+                sink.put(piece.into()).await
+            }
+            (Line::Flush, Some(sink)) => sink.flush().await,
+            (Line::Piece(_) | Line::Flush, None) => {
+                return Err(ClientError::Connection(ErrorKind::InvalidData.into()));
+            }
+        };
+        // After a failure the server removes the backup's hold, and then answers with the error.
+        let receipt =
+            written.map_or_else(|error| Receipt::Failed(error.to_string()), |()| Receipt::Written);
+        let receipt = serde_json::to_string(&receipt).map_err(ClientError::Request)? + "\n";
+        // If the server has given up meanwhile, its last line says why.
+        drop(output.write_all(receipt.as_bytes()).await);
     }
-    Err(ClientError::Ended)
 }
 
 /// Whether a server runs on the metadata directory `meta`. A socket that this user may not open counts as one.

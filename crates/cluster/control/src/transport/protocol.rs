@@ -17,13 +17,25 @@ pub(crate) const SOCKET: &str = "control.sock";
 /// Operations whose name is the value of `do`, with their arguments next to it.
 const FLAT: [&str; 6] = ["backup", "verify", "holds", "remove_hold", "move", "keep_orphans"];
 
-/// One line of an answer: any number of `Progress`, then `Done` or `Error`.
+/// One line of an answer: any number of the others, then `Done` or `Error`.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Line {
     Progress(String),
     Done(Value),
     Error(String),
+    /// So many bytes of a streamed backup follow the line. The client answers with a [`Receipt`].
+    Piece(usize),
+    /// The streamed backup is whole. The client answers with a [`Receipt`].
+    Flush,
+}
+
+/// The line with which a client answers [`Line::Piece`] and [`Line::Flush`].
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Receipt {
+    Written,
+    Failed(String),
 }
 
 /// The message for the operation `name`.

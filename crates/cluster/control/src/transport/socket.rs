@@ -17,6 +17,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use crate::catalog::OPERATIONS;
 use crate::handles::Control;
 use crate::operation::{Progress, Request};
+use crate::transport::backup_stream::{ClientLink, Outgoing, STREAM_BACKUP, StreamRequest};
 use crate::transport::protocol::{Line, SOCKET, decode, short_path};
 
 const REQUEST_MAX_BYTES: u64 = 16 << 20;
@@ -141,28 +142,37 @@ fn bind(meta: &Path) -> io::Result<UnixListener> {
 async fn answer(stream: UnixStream, control: &Control) -> io::Result<()> {
     let (input, mut output) = stream.into_split();
     let mut message = String::new();
-    BufReader::new(input.take(REQUEST_MAX_BYTES)).read_line(&mut message).await?;
-    let (sender, mut lines) = mpsc::unbounded_channel();
+    let mut input = BufReader::new(input);
+    (&mut input).take(REQUEST_MAX_BYTES).read_line(&mut message).await?;
+    let (sender, mut lines) = mpsc::unbounded_channel::<Outgoing>();
     let work = async move {
         // `lines` outlives this future, so sending cannot fail.
         let reporter = sender.clone();
-        let progress = move |text: &str| drop(reporter.send(Line::Progress(text.to_owned())));
-        let result = run(&message, control, &progress).await;
-        drop(sender.send(result.map_or_else(Line::Error, Line::Done)));
+        let progress =
+            move |text: &str| drop(reporter.send(Line::Progress(text.to_owned()).into()));
+        let client = ClientLink { output: sender.clone(), input };
+        let result = run(&message, client, control, &progress).await;
+        drop(sender.send(result.map_or_else(Line::Error, Line::Done).into()));
     };
     let write = async {
-        while let Some(line) = lines.recv().await {
+        while let Some(Outgoing { line, bytes }) = lines.recv().await {
             let text = serde_json::to_string(&line)? + "\n";
             output.write_all(text.as_bytes()).await?;
+            output.write_all(&bytes).await?;
         }
         io::Result::Ok(())
     };
     tokio::join!(work, write).1
 }
 
-async fn run(message: &str, control: &Control, progress: &Progress) -> Result<Value, String> {
-    let request =
-        parse(message).map_err(|why| format!("this server does not understand that: {why}"))?;
+async fn run(
+    message: &str,
+    client: ClientLink,
+    control: &Control,
+    progress: &Progress,
+) -> Result<Value, String> {
+    let request = parse(message, client)
+        .map_err(|why| format!("this server does not understand that: {why}"))?;
     let is_polled = request.is_polled();
     if !is_polled {
         tracing::info!(?request, "request on the control socket");
@@ -177,9 +187,13 @@ async fn run(message: &str, control: &Control, progress: &Progress) -> Result<Va
     result.map_err(|refusal| refusal.message)
 }
 
-fn parse(message: &str) -> Result<Box<dyn Request>, String> {
+fn parse(message: &str, client: ClientLink) -> Result<Box<dyn Request>, String> {
     let message = serde_json::from_str(message).map_err(|error| error.to_string())?;
     let (name, arguments) = decode(message).ok_or("the message names no operation")?;
+    if name == STREAM_BACKUP {
+        let arguments = serde_json::from_value(arguments).map_err(|error| error.to_string())?;
+        return Ok(Box::new(StreamRequest { arguments, client }));
+    }
     let entry = OPERATIONS.iter().find(|entry| entry.name == name);
     let entry = entry.ok_or_else(|| format!("there is no operation {name:?}"))?;
     entry.parse(&arguments).map_err(|error| error.to_string())

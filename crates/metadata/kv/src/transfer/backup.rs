@@ -14,7 +14,7 @@ use types::{Revision, UnixMillis};
 use super::digest::{Digester, Entries, REPORT_EVERY};
 use super::format::{Encoder, FRAME_FILL_BYTES, Kind, put_record, put_session};
 use super::restore::verify_file;
-use super::{Damage, Header, OnProgress, Progress, Summary, TransferError};
+use super::{Damage, Header, OnProgress, Progress, StreamVerifier, Summary, TransferError};
 use crate::{Kv, SessionInfo};
 
 /// How long a snapshot may take to be read. What it shows is kept on disk so long, and no longer.
@@ -30,6 +30,14 @@ pub trait Sink: Send {
     /// # Errors
     /// Whatever keeps it from doing so; the backup then ends.
     async fn put(&mut self, bytes: Bytes) -> io::Result<()>;
+
+    /// Confirms that all bytes have arrived. Only [`backup_stream`] calls it, after the last of them.
+    ///
+    /// # Errors
+    /// When some may be lost.
+    async fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// Streams everything that `kv` holds now into `sink`: a consistent snapshot, with one page and one frame in memory.
@@ -131,6 +139,39 @@ pub async fn backup_file(
         sent => sent?,
     };
     off_the_runtime(|| file.finish(Some(&sent)))
+}
+
+/// Makes a backup of `kv` in a sink that cannot be read back, and verifies the bytes on their way. Damaged bytes never
+/// reach the sink, so what it has after such an error lacks its end.
+///
+/// # Errors
+/// [`TransferError`].
+pub async fn backup_stream(
+    kv: &dyn Kv,
+    cluster: &str,
+    made_at: UnixMillis,
+    sink: &mut dyn Sink,
+    on_progress: OnProgress<'_>,
+) -> Result<Summary, TransferError> {
+    let mut verifying = VerifyingSink { verifier: StreamVerifier::default(), inner: sink };
+    backup(kv, cluster, made_at, &mut verifying, on_progress).await?;
+    let found = verifying.verifier.finish();
+    let found = found.map_err(|damage| TransferError::Differs(damage.to_string()))?;
+    sink.flush().await.map_err(TransferError::Sink)?;
+    Ok(found)
+}
+
+struct VerifyingSink<'a> {
+    verifier: StreamVerifier,
+    inner: &'a mut dyn Sink,
+}
+
+#[async_trait::async_trait]
+impl Sink for VerifyingSink<'_> {
+    async fn put(&mut self, bytes: Bytes) -> io::Result<()> {
+        self.verifier.feed(&bytes).map_err(io::Error::other)?;
+        self.inner.put(bytes).await
+    }
 }
 
 /// A backup on its way into a file.

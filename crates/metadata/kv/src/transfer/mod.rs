@@ -15,13 +15,15 @@ mod format;
 mod hash;
 mod restore;
 mod switch;
+mod verifier;
 
-pub use backup::{BackupFile, PART_SUFFIX, Sink, backup, backup_file};
+pub use backup::{BackupFile, PART_SUFFIX, Sink, backup, backup_file, backup_stream};
 pub use copy::{Copied, Copy, CopyProgress, Phase, is_mark};
 pub use digest::{Difference, Digest, compare, digest};
 pub use format::{Header, Summary};
 pub use restore::{read_header, read_record, read_records, restore, verify_bytes, verify_file};
 pub use switch::{Claim, Fence, Switch};
+pub use verifier::StreamVerifier;
 
 use std::path::PathBuf;
 
@@ -94,8 +96,8 @@ pub enum TransferError {
         /// Why not.
         source: std::io::Error,
     },
-    /// Whoever was to take the bytes did not.
-    #[error("the backup was not taken: {0}")]
+    /// The receiver of the bytes has failed.
+    #[error("the backup cannot be written: {0}")]
     Sink(std::io::Error),
     /// There is something at the place of a new backup.
     #[error("{path} exists: a backup never replaces a file, so choose another name", path = .0.display())]

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use kv::transfer::{backup_file, read_record};
-use runtime::disk::Disk;
+use runtime::disk::{Disk, RealDisk};
 
 use super::*;
 
@@ -11,14 +11,12 @@ impl TestStore {
     async fn fetch(&self, path: &str, keyring: Option<&Keyring>) -> Result<FetchedBackup, String> {
         let disk: Arc<dyn Disk> = self.disk.clone();
         let source = BackupSource::Path(path.into());
-        let fetched = source.fetch(&disk, keyring, Path::new("/scratch"), &|_| {}).await;
+        let fetched = source.fetch(&disk, keyring, &[std::env::temp_dir()], &|_| {}).await;
         fetched.map_err(|error| format!("{error:#}"))
     }
 
     async fn refusal(&self, path: &str, keyring: Option<&Keyring>) -> String {
-        let refusal = self.fetch(path, keyring).await.err().expect("a refusal");
-        assert_eq!(self.disk.list(Path::new("/scratch")).unwrap_or_default(), []);
-        refusal
+        self.fetch(path, keyring).await.err().expect("a refusal")
     }
 
     async fn back_up_by_hand(&self, cluster: &str, path: &str) {
@@ -31,7 +29,7 @@ impl TestStore {
 }
 
 #[tokio::test]
-async fn a_drive_gives_a_plain_copy_of_its_newest_backup_until_that_is_dropped() {
+async fn a_drive_gives_a_plain_copy_of_its_newest_backup() {
     let store = TestStore::with_drives().await;
     let mut worker = store.start_on_drives();
     store.run(&mut worker, 1).await;
@@ -41,10 +39,34 @@ async fn a_drive_gives_a_plain_copy_of_its_newest_backup_until_that_is_dropped()
     for path in ["/d2", "/d2/meta", "/d2/meta/backups", &newest] {
         let fetched = store.fetch(path, Some(&store.keyring())).await.expect("fetched");
         assert_eq!(fetched.origin, newest);
-        let record = read_record(&*store.disk, fetched.path(), &key).expect("a plain backup");
+        let record = read_record(&RealDisk, fetched.path(), &key).expect("a plain backup");
         assert_eq!(record.expect("the record"), "a secret");
     }
-    assert_eq!(store.disk.list(Path::new("/scratch")).expect("listed"), []);
+}
+
+#[tokio::test]
+async fn an_encrypted_backup_on_standard_input_needs_its_keyring_and_its_end() {
+    let store = TestStore::with_drives().await;
+    store.change(&mut store.start_on_drives()).await;
+    let file = store.disk.open(&store.files_on(2)[0], false).expect("opened");
+    let whole = file.read_vec(file.len().expect("a length") as usize, 0, true).expect("read");
+    let disk: Arc<dyn Disk> = store.disk.clone();
+    let fetch = async |bytes: &[u8], keyring: Option<&Keyring>| {
+        let source = BackupSource::Stdin(Box::new(std::io::Cursor::new(bytes.to_vec())));
+        source.fetch(&disk, keyring, &[std::env::temp_dir()], &|_| {}).await
+    };
+    let keyring = store.keyring();
+    let fetched = fetch(&whole, Some(&keyring)).await.expect("fetched");
+    let key = control::BUCKET.key(&[&"photos"]).expect("a key");
+    let record = read_record(&RealDisk, fetched.path(), &key).expect("a plain backup");
+    assert_eq!(record.expect("the record"), "a secret");
+
+    let refusal = fetch(&whole, None).await.err().expect("a refusal").to_string();
+    assert!(refusal.contains("give the keyring"), "{refusal}");
+    for len in 0..whole.len() {
+        let refusal = fetch(&whole[..len], Some(&keyring)).await.err().expect("a refusal");
+        assert!(refusal.to_string().starts_with("standard input cannot be used"), "{refusal}");
+    }
 }
 
 #[tokio::test]

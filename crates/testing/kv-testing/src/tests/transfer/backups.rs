@@ -7,8 +7,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv::KvError;
 use kv::transfer::{
-    BackupFile, Damage, Digest, Progress, Sink, Summary, TransferError, backup, backup_file,
-    compare, digest, read_header, restore, verify_bytes, verify_file,
+    BackupFile, Damage, Digest, Progress, Sink, StreamVerifier, Summary, TransferError, backup,
+    backup_file, compare, digest, read_header, restore, verify_bytes, verify_file,
 };
 use runtime::disk::{Disk, Fault, RealDisk, SimDisk};
 use types::{Revision, UnixMillis};
@@ -71,6 +71,23 @@ async fn golden_bytes() {
     assert_eq!(summary.header.revision, Revision(0x0102_0304_0507));
     assert_eq!((&*summary.header.cluster, &*summary.header.engine), ("a-cluster", "memory"));
     assert_eq!(summary.len_bytes, GOLDEN.len() as u64);
+}
+
+#[test]
+fn a_stream_is_verified_in_pieces_of_any_length() {
+    let streamed = |bytes: &[u8], piece_bytes| {
+        let mut verifier = StreamVerifier::default();
+        bytes.chunks(piece_bytes).try_for_each(|piece| verifier.feed(piece))?;
+        verifier.finish()
+    };
+    let summary = verify_bytes(GOLDEN).expect("is whole");
+    for len in 1..=GOLDEN.len() {
+        assert_eq!(streamed(GOLDEN, len).as_ref(), Ok(&summary));
+        let cut = streamed(&GOLDEN[..len - 1], 7);
+        assert!(matches!(cut, Err(Damage::EndsEarly { .. })), "{cut:?}");
+        let longer = streamed(&[GOLDEN, b"x"].concat(), len);
+        assert_eq!(longer, Err(Damage::Longer { at: GOLDEN.len() as u64 }));
+    }
 }
 
 #[tokio::test]
