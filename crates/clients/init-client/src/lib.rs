@@ -7,6 +7,7 @@ mod admin;
 mod buckets;
 mod line;
 mod objects;
+mod pipe;
 mod session;
 mod share;
 
@@ -17,7 +18,7 @@ use anyhow::bail;
 use crate::line::CommandLine;
 use crate::session::McSession;
 
-const COMMANDS: &str = "alias set, ready, mb, rb, ls, stat, cp, rm, share download, anonymous set, version enable, event add, \
+const COMMANDS: &str = "alias set, ready, mb, rb, ls, stat, cp, pipe, rm, share download, anonymous set, version enable, event add, \
                         and admin info, user, group, policy, config set and service restart";
 
 /// Runs the words behind `mc`.
@@ -50,6 +51,7 @@ async fn dispatch(words: Vec<String>) -> anyhow::Result<String> {
         }
         ["ready" | "ping", name] => session.wait_until_ready(name).await,
         ["share", "download", name] => Box::pin(share::download(&session, &line, name)).await,
+        ["pipe", name] => Box::pin(pipe::run(&session, &line, name)).await,
         ["admin", ref rest @ ..] => Box::pin(admin::run(&session, &line, rest)).await,
         [verb @ ("ls" | "stat" | "cp" | "rm"), ref places @ ..] if !places.is_empty() => {
             Box::pin(objects::run(&session, &line, verb, places)).await

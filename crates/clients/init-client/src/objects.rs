@@ -22,6 +22,10 @@ pub(crate) fn read_file(path: impl AsRef<Path>) -> anyhow::Result<Vec<u8>> {
     std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))
 }
 
+pub(crate) fn media_type(path: impl AsRef<Path>) -> &'static str {
+    mime_guess::from_path(path).first_raw().unwrap_or("application/octet-stream")
+}
+
 pub(crate) fn make_folder(path: &str) -> anyhow::Result<()> {
     std::fs::create_dir_all(path).with_context(|| format!("cannot create the folder {path}"))
 }
@@ -144,11 +148,10 @@ async fn upload(
         }
         return Ok(());
     }
-    let media_type = mime_guess::from_path(path).first_raw().unwrap_or("application/octet-stream");
     place
         .client
         .object(Method::PUT, key)
-        .header("content-type", media_type)
+        .header("content-type", media_type(path))
         .checked_document(read_file(path)?)
         .send()
         .await?;

@@ -383,6 +383,18 @@ class Admin(unittest.TestCase):
         self.assertEqual(store.mc("ls s/init", program=BINARY), "")
         store.mc("rb --force s/init", program=BINARY)
 
+    def test_our_mc_uploads_its_standard_input(self) -> None:
+        store = self.store
+        store.mc("mb s/piped", program=BINARY)
+        two_parts = "".join(f"{number:015}\n" for number in range(2 << 20))
+        for text, parts in [("", ""), ("short", ""), (two_parts, '2"'), (two_parts + "rest", '3"')]:
+            store.mc("pipe s/piped/a.html", stdin=text, program=BINARY)
+            got = store.s3.get_object(Bucket="piped", Key="a.html")
+            self.assertTrue(got["Body"].read().decode() == text, len(text))
+            self.assertEqual((got["ContentType"], got["ETag"].partition("-")[2]), ("text/html", parts))
+        for line in ("pipe s/piped", "pipe s/absent/key", "pipe --tags=a=b s/piped/key", "pipe"):
+            self.assertEqual(store.try_mc(*line.split(), stdin="x", program=BINARY).returncode, 1, line)
+
     def test_our_mc_does_what_charts_and_old_scripts_do(self) -> None:
         store = self.store
         store.mc("--insecure mb s/chart", program=BINARY)
