@@ -236,7 +236,8 @@ impl Lsm {
         }
         let lock = disk.lock(&dir.join("lock")).map_err(|e| match e.kind() {
             std::io::ErrorKind::WouldBlock => KvError::Unavailable(format!(
-                "{} is in use by another process: stop that one, or use another directory",
+                "{} is in use by another process. Only one process may have it open: stop that one, or use another \
+                 directory",
                 dir.display()
             )),
             _ => failed("lock", e),

@@ -105,7 +105,11 @@ impl fmt::Display for Refusal {
                 found.map_or("none".to_owned(), |index| index.to_string()),
             ),
             Self::InUse { dir } => {
-                write!(f, "{} is in use by another process: stop that one first", dir.display())
+                write!(
+                    f,
+                    "{} is in use by another process. Only one process may have it open: stop that one first",
+                    dir.display()
+                )
             }
             Self::Unreadable { dir, why } => {
                 write!(f, "the metadata replica in {} cannot be read: {why}", dir.display())

@@ -142,9 +142,7 @@ pub(crate) enum Refusal {
         why: String,
     },
     /// A drive is in use, or a new one cannot be made.
-    #[error(
-        "{0}. Nothing was changed; if another undercroft is running on these directories, stop it first"
-    )]
+    #[error("{0}. Nothing was changed{advice}", advice = drive_advice(.0))]
     Drive(OpenError),
     /// Every drive is missing.
     #[error(
@@ -164,9 +162,7 @@ impl Refusal {
     /// The metadata store did not open.
     pub(crate) fn metadata(meta: &Path, error: KvError) -> Self {
         let advice = match &error {
-            KvError::Unavailable(_) => {
-                "Only one process may have it open: two would destroy each other's data"
-            }
+            KvError::Unavailable(_) => "Remove the cause, and try again",
             KvError::Full(_) => "Make room on its disk and start again",
             KvError::Corrupt(_) => {
                 "Keep a copy of the directory as it is, and restore it from a backup"
@@ -174,6 +170,15 @@ impl Refusal {
             KvError::TooLarge(_) | KvError::Compacted(_) | KvError::SnapshotExpired => "Try again",
         };
         Self::Metadata { meta: meta.to_owned(), error, advice }
+    }
+}
+
+const fn drive_advice(error: &OpenError) -> &'static str {
+    match error {
+        OpenError::Locked { .. } => {
+            "; if another undercroft is running on these directories, stop it first"
+        }
+        _ => "",
     }
 }
 

@@ -132,9 +132,19 @@ async fn a_second_opener_is_refused() {
     let place = Place::new();
     let first = place.dev(None).await.expect("a first start");
     let message = refusal(place.dev(None).await).to_string();
-    assert!(message.contains("in use") || message.contains("running"), "{message}");
+    assert!(message.contains("Only one process may have it open"), "{message}");
     close(first).await;
     close(place.dev(None).await.expect("the lock is free again")).await;
+}
+
+#[test]
+fn other_failures_blame_no_second_opener() {
+    let denied = kv::KvError::Unavailable("cannot make /a: Permission denied".to_owned());
+    let unformatted = shards::OpenError::NotFormatted { dir: "/a".into() };
+    for refusal in [Refusal::metadata(Path::new("/a"), denied), Refusal::Drive(unformatted)] {
+        let message = refusal.to_string();
+        assert!(!message.contains("process") && !message.contains("running"), "{message}");
+    }
 }
 
 /// Moves one drive away, and replaces another by an empty directory.
