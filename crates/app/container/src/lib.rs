@@ -17,7 +17,7 @@ pub use names::{ProgramCall, program_call};
 pub use probe::{HealthProbe, ProbeError};
 pub use server::{as_serve, server_command};
 pub use variables::unused_keys;
-pub use volumes::{VolumeError, check_volumes};
+pub use volumes::{VolumeError, check_volumes, dev_directory};
 
 #[cfg(test)]
 fn words(line: &str) -> Vec<std::ffi::OsString> {

@@ -1,4 +1,4 @@
-//! The two usual faults of a mounted volume: it holds MinIO's data, or it belongs to another user.
+//! The usual faults of a mounted volume: it holds another store's data, or it belongs to another user.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -24,6 +24,13 @@ pub enum VolumeError {
         dirs = Vec::from_iter(.0.iter().map(|dir| dir.to_string_lossy())).join(" ")
     )]
     MinioData(Vec<PathBuf>),
+    /// `dev` would keep its drives inside another store.
+    #[error(
+        "{} holds the data of another store, so `dev` does not use it. Nothing was changed. Give `dev` a volume of its \
+         own, or run the image's default command for this one",
+        .0.display()
+    )]
+    InUse(PathBuf),
     /// This process may not write to it.
     #[error(
         "user {user} cannot write to {}, which belongs to user {owner}. Nothing was changed. Run `chown -R \
@@ -60,6 +67,27 @@ pub fn check_volumes(dirs: &[PathBuf]) -> Result<(), VolumeError> {
     dirs.iter().try_for_each(|dir| check_volume(dir))
 }
 
+/// The place for the `default` directory of `dev` in an image: the `volume`, if the working directory cannot take it.
+///
+/// The images keep `/` as their working directory, because commands such as `server data` depend on it.
+///
+/// # Errors
+/// When the volume is needed and cannot be used.
+pub fn dev_directory(default: &Path, volume: &Path) -> Result<PathBuf, VolumeError> {
+    let (Some(parent), Some(name)) = (default.parent(), default.file_name()) else {
+        return Ok(default.to_owned());
+    };
+    if default.exists() || access(parent, Access::WRITE_OK).is_ok() {
+        return Ok(default.to_owned());
+    }
+    if [IDENTITY, DRIVE_FOLDER, MINIO_SYSTEM].iter().any(|mark| volume.join(mark).exists()) {
+        return Err(VolumeError::InUse(volume.to_owned()));
+    }
+    let dir = volume.join(name);
+    check_volume(&dir)?;
+    Ok(dir)
+}
+
 /// The directory of the drive on a volume. A drive stays where it was made, whatever the dialect of a later start.
 pub(crate) fn drive_of(volume: PathBuf, is_dialect: bool) -> PathBuf {
     let inner = volume.join(DRIVE_FOLDER);
@@ -77,5 +105,26 @@ fn check_volume(dir: &Path) -> Result<(), VolumeError> {
             Err(VolumeError::NotWritable { path: path.to_owned(), user, group, owner })
         }
         _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dev_takes_the_volume_only_if_it_must_and_no_store_has_it() {
+        let root = tempfile::tempdir().expect("a directory");
+        let volume = root.path();
+        let writable = volume.join("cwd-data");
+        assert_eq!(dev_directory(&writable, Path::new("/data")).expect("kept"), writable);
+        // Root may write everywhere but in a directory that is missing.
+        let unwritable = volume.join("missing/dev-data");
+        assert_eq!(dev_directory(&unwritable, volume).expect("moved"), volume.join("dev-data"));
+        for mark in [IDENTITY, DRIVE_FOLDER, MINIO_SYSTEM] {
+            std::fs::create_dir(volume.join(mark)).expect("made");
+            assert!(matches!(dev_directory(&unwritable, volume), Err(VolumeError::InUse(_))));
+            std::fs::remove_dir(volume.join(mark)).expect("removed");
+        }
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::bail;
 use api_admin::MetricsHandle;
-use commands::places::{absolute, keyring_at};
+use commands::places::{DEV_DIR, absolute, keyring_at};
 use erasure::Geometry;
 use host::forming::ClusterFounding;
 use host::home::HomePaths;
@@ -36,6 +36,9 @@ pub(crate) use commands::machine::{Machine, OfCluster};
 use crate::kms::KmsArgs;
 use crate::tls::TlsArgs;
 use args::KeepFree;
+
+/// Our images name their volume in this variable.
+const IMAGE_VOLUME: &str = "UNDERCROFT_IMAGE_VOLUME";
 
 /// What a start is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -182,8 +185,13 @@ impl ServerConfig {
     /// Of `undercroft dev`.
     ///
     /// # Errors
-    /// When the key pair is not usable.
-    pub(crate) fn dev(args: DevArgs) -> anyhow::Result<Self> {
+    /// When the key pair or an image's volume is not usable.
+    pub(crate) fn dev(mut args: DevArgs) -> anyhow::Result<Self> {
+        if let Some(volume) = std::env::var_os(IMAGE_VOLUME)
+            && args.dir == Path::new(DEV_DIR)
+        {
+            args.dir = container::dev_directory(&args.dir, volume.as_ref())?;
+        }
         let meta = args.dir.join("meta");
         let home = args.dir.clone();
         let mode = Mode::Dev { dir: args.dir, nodes: args.nodes };

@@ -168,6 +168,8 @@ fn configuration(build: &ReleaseBuild, layer_sums: &[String]) -> anyhow::Result<
                 "PATH=/usr/bin",
                 // The server registers here, so `health` and `status` find it whatever its flags are.
                 "XDG_RUNTIME_DIR=/tmp",
+                // `dev` keeps its data here, because only root may write to the working directory.
+                "UNDERCROFT_IMAGE_VOLUME=/data",
                 "UNDERCROFT_S3_LISTEN=0.0.0.0:9000",
                 "UNDERCROFT_TABLES_LISTEN=0.0.0.0:8000",
                 "UNDERCROFT_ADMIN_LISTEN=0.0.0.0:9001",
