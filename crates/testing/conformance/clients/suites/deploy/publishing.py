@@ -89,7 +89,7 @@ class Publishing(unittest.TestCase):
             port = free.getsockname()[1]
         settings = {
             "version": "0.1",
-            "log": {"level": "fatal", "accesslog": {"disabled": True}},
+            "log": {"level": "error", "accesslog": {"disabled": True}},
             "storage": {"filesystem": {"rootdirectory": str(self.dir / "registry")}},
             "http": {"addr": f"127.0.0.1:{port}", "secret": os.urandom(8).hex(), "tls": {"certificate": str(certificate), "key": str(key)}},
         }
