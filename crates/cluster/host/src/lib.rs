@@ -4,7 +4,7 @@
 //! machine to its peers and applies the cluster's changes to it. [`home`], [`secrets`] and [`keyring`] keep its own files, and [`clock`] decides whether
 //! the machine's time can be trusted. [`limits`] reads how much memory and how many cores the process may use, and [`memory`]
 //! divides that memory. [`forming`] joins or founds a cluster unattended, [`ephemeral`] prepares a gateway that keeps nothing,
-//! and [`restart`] decides whether a start needs a sweep.
+//! [`farewell`] limits how long a stop waits for other machines, and [`restart`] decides whether a start needs a sweep.
 //!
 //! Not here: the command line, HTTP, and what operators request (crate `control`).
 
@@ -13,6 +13,7 @@ pub mod cluster;
 mod detached;
 pub mod devices;
 pub mod ephemeral;
+pub mod farewell;
 pub mod forming;
 pub mod holders;
 pub mod home;

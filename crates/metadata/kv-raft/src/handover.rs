@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kv::engine::queue::Shut;
+
 use super::Raft;
 use super::ids::ReplicaId;
 use super::replica::Replica;
@@ -14,13 +16,10 @@ impl Raft {
     /// other process has a voter that could lead. Gives whether this process does not lead any more.
     pub async fn hand_over(&self, patience: Duration) -> bool {
         let shared = &self.shared;
-        let replicas = shared.open_replicas();
-        let is_here = |id: &ReplicaId| replicas.iter().any(|replica| replica.id == *id);
-        let membership = shared.membership();
-        if !membership.is_some_and(|members| members.voter_ids().any(|id| !is_here(&id))) {
+        if !shared.has_voters_elsewhere() {
             return false;
         }
-        replicas.iter().for_each(|replica| replica.may_lead(false));
+        shared.open_replicas().iter().for_each(|replica| replica.may_lead(false));
         let handed = shared.within(patience, async {
             let mut tried = 0;
             while let Some((leader, replica)) = shared.leads_here() {
@@ -36,9 +35,24 @@ impl Raft {
         });
         handed.await.unwrap_or(false)
     }
+
+    /// Takes no more changes, and stops waiting for those under way if other processes have voters: those may have ended
+    /// too, and closing would then wait for a quorum until each change's deadline. The outcome of an abandoned commit is
+    /// unknown, as after a timeout. Only for a process that is about to end.
+    pub fn abandon_proposals(&self) {
+        if self.shared.has_voters_elsewhere() {
+            self.shared.queue.shut(Shut::Closed);
+            self.shared.closed.send_replace(true);
+        }
+    }
 }
 
 impl Shared {
+    fn has_voters_elsewhere(&self) -> bool {
+        let is_elsewhere = |id| self.replica(id).is_none();
+        self.membership().is_some_and(|members| members.voter_ids().any(is_elsewhere))
+    }
+
     /// The leader, if it is a replica of this process.
     fn leads_here(&self) -> Option<(Leader, Arc<Replica>)> {
         let leader = self.leader.borrow().clone()?;

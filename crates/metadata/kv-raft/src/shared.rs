@@ -348,7 +348,12 @@ impl Shared {
                 self.pause(&leader).await;
             }
         };
-        let answers = self.within(patience, attempts).await;
+        let mut closed = self.closed.subscribe();
+        let answers = tokio::select! {
+            biased;
+            answers = self.within(patience, attempts) => answers,
+            _ = runtime::until(&mut closed, |closed| *closed) => None,
+        };
         let repeated = doubted.load(Ordering::Relaxed);
         match answers {
             Some(answers) => {

@@ -55,11 +55,16 @@ pub(super) async fn serve(
     };
     let engine = start_engine(config, start, carrier).await?;
     let served = serve_engine(config, start, followed, keys, engine.clone(), early).await;
-    // This comes first, because the engine may wait long for the metadata.
+    // This comes first, because a second signal or a kill may cut the stop short.
     if let Some(node) = start.node.filter(|_| start.cluster.started_on_old_copy()) {
         node.remember_callers().await;
     }
-    engine.stop().await;
+    if runtime::timeout(&*runtime.clock, start.farewell.time_left(), engine.stop()).await.is_none()
+    {
+        tracing::info!(
+            "the metadata took no write, so the writer session stays open: the next start or another machine ends it"
+        );
+    }
     served
 }
 

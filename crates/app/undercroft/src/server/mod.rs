@@ -25,9 +25,11 @@ use std::sync::{Arc, OnceLock};
 use anyhow::{Context, bail};
 use api_admin::MetricsHandle;
 use control::metadata::CHANGES_WAIT;
+use futures::future::OptionFuture;
 use host::clock;
 use host::cluster::{CLOSE_DEADLINE, Cluster, Opener, Places, ReplicaAppeared};
 use host::ephemeral;
+use host::farewell::Farewell;
 use host::forming::ClusterForming;
 use host::home::MachineFiles;
 use host::node::{Node, NodeFiles};
@@ -138,6 +140,7 @@ async fn run_machine(
     let front = Switch::new(first.clone(), runtime.clock.clone(), CHANGES_WAIT);
     cluster.kv = front.clone();
     report_open(&cluster);
+    let farewell = Farewell::new(runtime.clock.clone());
     let start = Start {
         cluster: &cluster,
         front: &front,
@@ -150,20 +153,20 @@ async fn run_machine(
         auditing: &auditing,
         expiring: &expiring,
         has_served: &AtomicBool::new(false),
+        farewell: &farewell,
     };
     let traces = traces.map(|traces| export(traces, &cluster));
     let served = match Box::pin(serve(&mut config, &start, &*disk, early)).await {
         Err(error) => Err(name_lost_quorum(error, &start).await),
         served => served,
     };
-    auditing.close().await;
-    if let Some(traces) = traces {
-        traces.finish().await;
-    }
-    if let Some(node) = &node {
-        node.end().await;
-    }
-    let closed = cluster.close().await;
+    // Each waits for another server, so their times must not add up.
+    tokio::join!(
+        auditing.close(),
+        OptionFuture::from(traces.map(|traces| traces.finish())),
+        OptionFuture::from(node.as_ref().map(|node| node.end(&farewell))),
+    );
+    let closed = cluster.close(&farewell).await;
     if !Arc::ptr_eq(&front.store(), &first) {
         // Moved while it ran: the cluster has closed where it was.
         front.close(CLOSE_DEADLINE).await.context("closing the metadata store")?;
@@ -270,6 +273,7 @@ struct Start<'a> {
     expiring: &'a ExpiringCredentials,
     /// Set when the listeners begin to answer.
     has_served: &'a AtomicBool,
+    farewell: &'a Farewell,
 }
 
 impl Start<'_> {

@@ -240,6 +240,7 @@ async fn serve_clients(
         never = following => match never {},
     };
     workers.stop();
+    start.farewell.begin();
     tokio::join!(usage.finish(), patterns.finish());
     served
 }

@@ -44,6 +44,8 @@ use runtime::disk::Disk;
 use shards::{OpenError, Store, StoreOptions};
 use types::{AccountId, DriveId, NodeId, SessionId};
 
+use crate::farewell::Farewell;
+
 pub use crate::detached::on_thread;
 pub use machine_files::{CopyKeeper, metadata_directory};
 pub(crate) use maker::Maker;
@@ -504,7 +506,7 @@ impl Cluster {
 
     /// Closes drives and metadata, in this order. Whatever was acknowledged is durable already, so a drive that
     /// hangs is left alone after a while.
-    pub async fn close(self) -> anyhow::Result<()> {
+    pub async fn close(self, farewell: &Farewell) -> anyhow::Result<()> {
         let drives = self.carrier.drives();
         let stores = drives.into_iter().filter_map(|id| self.carrier.detach(id));
         let closing: Vec<_> = stores.map(|store| self.maker.close(store)).collect();
@@ -514,7 +516,7 @@ impl Cluster {
                 tracing::warn!("a drive does not close: its next start has more to read");
             }
         }
-        self.store.close(CLOSE_DEADLINE).await
+        self.store.leave(farewell, CLOSE_DEADLINE).await
     }
 
     /// Lets another machine lead the metadata, if this one does and there is another; it serves on meanwhile.

@@ -65,7 +65,8 @@ impl Place {
 }
 
 async fn close(cluster: Cluster) {
-    cluster.close().await.expect("closes");
+    let farewell = Farewell::new(Runtime::real().clock);
+    cluster.close(&farewell).await.expect("closes");
 }
 
 fn refusal(opened: anyhow::Result<Cluster>) -> Refusal {

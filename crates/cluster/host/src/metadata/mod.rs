@@ -28,6 +28,7 @@ use kv_local::Lsm;
 use kv_raft::Raft;
 use types::SessionId;
 
+use crate::farewell::Farewell;
 use crate::memory::MetadataMemory;
 
 pub use crate::places::SINGLE;
@@ -130,6 +131,28 @@ impl Store {
     #[runtime::boxed]
     pub async fn close(&self, deadline: Duration) -> anyhow::Result<()> {
         self.kv().close(deadline).await.context("closing the metadata store")
+    }
+
+    /// Closes it at the end of a server, which has answered all requests. It waits `disk_time` for this machine's disks,
+    /// and for other machines at most the time of `farewell`.
+    pub(crate) async fn leave(
+        &self,
+        farewell: &Farewell,
+        disk_time: Duration,
+    ) -> anyhow::Result<()> {
+        match self {
+            Self::Single(_) => self.close(disk_time).await,
+            Self::Replicas(replicas) => {
+                replicas.abandon_proposals();
+                self.close(disk_time).await
+            }
+            Self::Outside(..) => {
+                if let Err(error) = self.close(farewell.time_left()).await {
+                    tracing::warn!("{error:#}. The database has all acknowledged writes");
+                }
+                Ok(())
+            }
+        }
     }
 }
 

@@ -48,6 +48,7 @@ pub(crate) use files::Facts;
 use joining::Door;
 use serving::{ForRecords, ForReplicas, Services};
 
+use crate::farewell::Farewell;
 use crate::metadata::restore_note::ClusterRestore;
 
 pub use crate::home::{CERTIFICATE, FACTS};
@@ -67,8 +68,6 @@ pub use sync::{ClusterSync, Sweeps, SyncWorker};
 pub use upkeep_lease::{UpkeepLease, shared};
 pub use worker_status::{WorkerActivity, WorkerProgress, WorkerStatus};
 
-/// How long calls of others are waited for at the end.
-const CLOSE: Duration = Duration::from_secs(2);
 /// How long a change of `node.json` waits for the disks, unless other work depends on its caller.
 const WRITE_PATIENCE: Duration = Duration::from_secs(60);
 
@@ -371,15 +370,15 @@ impl Node {
         Ok(())
     }
 
-    /// Answers nobody any more.
+    /// Stops listening, and finishes the calls of its peers within the time of `farewell`.
     #[runtime::boxed]
-    pub async fn end(&self) {
+    pub async fn end<'a>(&'a self, farewell: &'a Farewell) {
         if let Some(hearing) = self.hearing.lock().unwrap_or_else(PoisonError::into_inner).take() {
             hearing.abort();
         }
         if let Some(listener) = self.listener.lock().await.take() {
             self.services.closing.send_replace(true);
-            listener.close(CLOSE).await;
+            listener.close(farewell.time_left()).await;
         }
     }
 

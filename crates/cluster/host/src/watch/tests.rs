@@ -119,7 +119,8 @@ impl Place {
     }
 
     async fn close(self) {
-        self.cluster.close().await.expect("closes");
+        let farewell = crate::farewell::Farewell::new(Runtime::real().clock);
+        self.cluster.close(&farewell).await.expect("closes");
     }
 }
 

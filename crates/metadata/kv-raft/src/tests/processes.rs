@@ -248,6 +248,39 @@ async fn a_process_that_ends_hands_over_and_comes_back_as_a_follower() {
     }
 }
 
+/// The deadline of a commit is far longer than [`close`] waits.
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn the_last_process_to_end_waits_for_no_quorum_and_keeps_what_was_acknowledged() {
+    let mut machines = Machines::begin_with(3, |options| {
+        options.deadline = Duration::from_secs(600);
+    })
+    .await;
+    machines.want(&[0, 1, 2], 3);
+    machines.reach(0, &[0, 1, 2]).await;
+    let last = machines.stores[0].clone();
+    must(&last, 1, put("/a", b"1")).await;
+    machines.stop(1).await;
+    machines.stop(2).await;
+    let leave = async {
+        until("the commit waits", async || last.shared.queue.is_pending(id(2))).await;
+        last.abandon_proposals();
+        close(&last).await;
+    };
+    let (abandoned, ()) = tokio::join!(last.commit(id(2), put("/b", b"2")), leave);
+    let has_failed = matches!(abandoned, Ok(Outcome::Unknown) | Err(KvError::Unavailable(_)));
+    assert!(has_failed, "{abandoned:?}");
+
+    for number in 0..3 {
+        machines.stores[number] = machines.open(number).await;
+    }
+    machines.want(&[0, 1, 2], 3);
+    machines.reach(0, &[0, 1, 2]).await;
+    assert_eq!(value(&machines.stores[0], "/a").await.as_deref(), Some(&b"1"[..]));
+    for number in 0..3 {
+        machines.stop(number).await;
+    }
+}
+
 /// The replica of a machine that says nothing for long is replaced; one whose drive is wiped is made anew in its place.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn replicas_are_replaced_whatever_process_they_are_in() {
