@@ -201,13 +201,16 @@ impl AdminFace {
     }
 
     async fn readiness(&self) -> Response {
-        let health::Readiness { serves, takes_writes } =
-            health::readiness(&self.health.report().await);
+        let report = self.health.report().await;
+        let health::Readiness { serves, takes_writes } = health::readiness(&report);
         let (code, status) = match serves {
             true => (StatusCode::OK, "ready"),
             false => (StatusCode::SERVICE_UNAVAILABLE, "not_ready"),
         };
-        json(code, &Readiness { status, takes_writes })
+        json(
+            code,
+            &Readiness { status, takes_writes, forming: report.forming().map(str::to_owned) },
+        )
     }
 
     async fn metrics(&self) -> Response {

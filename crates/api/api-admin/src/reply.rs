@@ -50,10 +50,13 @@ pub(crate) struct Liveness {
 /// Whether a load balancer should send clients to this process.
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Readiness {
-    /// `ready`, or `not_ready` while the metadata does not answer.
+    /// `ready`, or `not_ready` while this machine cannot serve or its cluster still forms.
     pub(crate) status: &'static str,
     /// Whether any drive takes new objects.
     pub(crate) takes_writes: bool,
+    /// What a new cluster waits for before it is ready for the first time; absent afterwards.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) forming: Option<String>,
 }
 
 impl Problem {

@@ -112,6 +112,10 @@ pub struct ClusterRecord {
     /// See [`crate::keyring::record_root_keys`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) sealed_root_keys: Option<String>,
+    /// The node URLs of `--join`, from the founding until the cluster is ready for the first time. Release 0.4 drops
+    /// the field, which ends the wait.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) forming: Vec<String>,
 }
 
 /// That the records of a store are elsewhere now: in a store of somebody else's that was left, for it has no directory
@@ -214,6 +218,7 @@ impl Control {
             geometries: Vec::new(),
             backs_up_on_drives: true,
             sealed_root_keys: None,
+            forming: Vec::new(),
         };
         let mut batch = Batch::default();
         control::put(&mut batch, key(control::CLUSTER)?, None, &record)?;
@@ -480,6 +485,7 @@ mod tests {
             geometries: vec!["3+2".to_owned()],
             backs_up_on_drives: false,
             sealed_root_keys: None,
+            forming: Vec::new(),
         };
         let text = r#"{"v":1,"id":"00000000000000000000000000000abc","created_at_ms":5,"root_account":"123456789012","geometries":["3+2"]}"#;
         assert_eq!(serde_json::to_string(&record).expect("JSON"), text);

@@ -61,7 +61,10 @@ impl Records {
     }
 
     /// Commits `batch`; `false` when a guard did not hold.
-    pub(crate) async fn commit(&self, batch: Batch) -> Result<bool, KvError> {
+    ///
+    /// # Errors
+    /// Those of the store.
+    pub async fn commit(&self, batch: Batch) -> Result<bool, KvError> {
         Ok(kv::commit_known(&*self.kv, (self.writer)(), batch).await?.is_some())
     }
 }

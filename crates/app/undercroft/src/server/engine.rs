@@ -6,7 +6,7 @@ use std::sync::Arc;
 use anyhow::{Context, bail};
 use bucket_keys::KeySources;
 use host::cluster::is_recovering;
-use host::node::ClusterSync;
+use host::node::{ClusterSync, await_listed_machines};
 use host::places::Mode;
 use host::secrets::{self, KeyPlaces};
 use kv::lease::BatchIds;
@@ -47,6 +47,11 @@ pub(super) async fn serve(
         is_unused: !used || is_recovered,
     };
     let keys = secrets::load(&places, config.pair.take(), root, entropy, disk)?;
+    if places.is_unused && !cluster.has_others() {
+        let own = start.node.map(|node| &node.reach().url);
+        let recorded = await_listed_machines(&cluster.kv, runtime, own, &config.join).await;
+        recorded.context("the machines of --join cannot be recorded")?;
+    }
     let followed = followed(config, start).await?;
     clock_check(start).compare_at_first_start().await;
     let carrier: Arc<dyn ShardTransport> = match &followed {
@@ -86,6 +91,7 @@ async fn followed(config: &ServerConfig, start: &Start<'_>) -> anyhow::Result<Op
         keeper: cluster.keeper.clone(),
         replicas: config.wishes.replicas,
         geometry: config.geometry,
+        listed: config.join.clone(),
     };
     // Nothing is written by this.
     let writer: BatchIds = Arc::new(|| BatchId { session: SessionId::new(0), sequence: 0 });

@@ -48,7 +48,8 @@ pub struct Assessment {
 /// Judges `report`.
 pub fn assess(report: &Report) -> Assessment {
     let outlook = report.outlook(&Loss::default());
-    let mut problems = report.line_problems();
+    let mut problems = Vec::from_iter(report.forming().map(str::to_owned));
+    problems.extend(report.line_problems());
     problems.extend(drive_problems(report));
     if !outlook.meets(&[Need::AnyWritableDrive]) {
         problems.push("no drive takes writes".to_owned());

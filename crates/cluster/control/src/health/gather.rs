@@ -261,7 +261,13 @@ impl ServerHealth {
         let own = Connectivity { reads_metadata: metadata.available, ..node.connectivity() };
         let mut answering = peers.connectivity.clone();
         answering.extend(this.map(|this| (this, Some(own))));
-        Some(MachinesReport { this, with_keyring, answering, urls: node.machines() })
+        Some(MachinesReport {
+            this,
+            with_keyring,
+            answering,
+            urls: node.machines(),
+            forming: node.forming(),
+        })
     }
 
     /// Whether this process lacks the keyring while the cluster seals objects.

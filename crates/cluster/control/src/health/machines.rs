@@ -19,9 +19,16 @@ pub struct MachinesReport {
     pub answering: BTreeMap<NodeId, Option<Connectivity>>,
     /// The node URL of each machine that is neither banned nor removed.
     pub urls: BTreeMap<NodeId, String>,
+    /// See [`host::node::Node::forming`].
+    pub forming: Option<String>,
 }
 
 impl Report {
+    /// What a cluster that has never been ready still waits for, as a sentence.
+    pub fn forming(&self) -> Option<&str> {
+        self.machines.as_ref()?.forming.as_deref()
+    }
+
     /// For each machine that answers, the running machines that it cannot call.
     pub(super) fn cut_lines(&self) -> BTreeMap<NodeId, BTreeSet<NodeId>> {
         let Some(MachinesReport { answering, .. }) = &self.machines else { return BTreeMap::new() };
@@ -118,9 +125,21 @@ impl Report {
 mod tests {
     use super::*;
     use crate::health::testing::{cluster, set_state};
+    use crate::health::{Readiness, Status, assess, readiness};
 
     fn machines(report: &mut Report) -> &mut MachinesReport {
         report.machines.as_mut().expect("a cluster")
+    }
+
+    #[test]
+    fn a_cluster_that_still_forms_is_neither_ready_nor_healthy() {
+        let mut report = cluster(4, 1);
+        assert!(readiness(&report).serves);
+        machines(&mut report).forming = Some("it waits".to_owned());
+        assert_eq!(readiness(&report), Readiness { serves: false, takes_writes: false });
+        let assessment = assess(&report);
+        assert_eq!(assessment.status, Status::Degraded);
+        assert_eq!(assessment.problems, ["it waits"]);
     }
 
     #[test]

@@ -97,8 +97,8 @@ pub(super) struct Outlook(BTreeMap<Need, Margin>);
 /// What this process can do for clients now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Readiness {
-    /// It reads the metadata, has the keyring that objects need, and is not cut off from their drives. Otherwise a balancer
-    /// should avoid it.
+    /// It reads the metadata, has the keyring that objects need, and is not cut off from their drives, and its cluster has
+    /// formed. Otherwise a balancer should avoid it.
     pub serves: bool,
     /// It takes new objects, too.
     pub takes_writes: bool,
@@ -108,7 +108,8 @@ pub struct Readiness {
 /// not read them either.
 pub fn readiness(report: &Report) -> Readiness {
     let outlook = report.outlook(&Loss::default());
-    let serves = outlook.meets(&[Need::MetadataReads, Need::OwnKeyring, Need::OwnLines]);
+    let serves = report.forming().is_none()
+        && outlook.meets(&[Need::MetadataReads, Need::OwnKeyring, Need::OwnLines]);
     let takes_writes = serves && outlook.meets(&[Need::MetadataWrites, Need::OwnWrites]);
     Readiness { serves, takes_writes }
 }

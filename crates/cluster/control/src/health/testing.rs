@@ -66,6 +66,7 @@ pub(super) fn cluster(machines: u64, each: u64) -> Report {
         machines: Some(MachinesReport {
             this: None,
             urls: BTreeMap::new(),
+            forming: None,
             with_keyring: layout.nodes().into_iter().collect(),
             answering: layout
                 .nodes()

@@ -6,6 +6,7 @@ mod connectivity;
 mod departures;
 mod directory;
 mod files;
+mod formation;
 mod introduction;
 mod joining;
 mod old_copy;
@@ -56,6 +57,7 @@ pub use certificate::{CERTIFICATE_ADVICE, certificate_fault, certificate_fault_a
 pub use connectivity::Connectivity;
 pub use departures::DepartedGateways;
 pub use files::{NodeFiles, Reach, everything};
+pub use formation::await_listed_machines;
 pub use introduction::{IntroducedPeer, InvalidPeer};
 pub use joining::{Invitations, OldDrives, become_node};
 pub(crate) use joining::{exchange, reply_to};
@@ -128,6 +130,8 @@ pub struct Node {
     /// On the monotonic clock.
     metadata_read_at: Mutex<Option<Duration>>,
     is_stopping: AtomicBool,
+    /// See [`Node::forming`].
+    forming: Mutex<Option<String>>,
     /// Unset with an outside database.
     history: OnceLock<HistoryId>,
     followed_revision: AtomicU64,
@@ -161,6 +165,7 @@ impl Node {
             directory,
             services: Services::default(),
             is_stopping: AtomicBool::new(false),
+            forming: Mutex::default(),
             listener: tokio::sync::Mutex::new(None),
             client: OnceLock::new(),
             hearing: Mutex::new(None),
@@ -283,6 +288,7 @@ impl Node {
             Ok(_) => nodes::describe(records, id, self.described()).await,
         };
         let known = known.context("this node cannot be recorded")?;
+        self.read_forming(records.kv()).await?;
         self.note_metadata_read();
         if !known.state.is_trusted() {
             bail!("this machine was shut out of the cluster: it is {}", known.state.name());

@@ -12,7 +12,7 @@ use membership::Records;
 use membership::nodes::{self, Node as Recorded, Role};
 use net::{Deadlines, NodeAddress, RemoteTransport, RouteTable, Routes, Service, ShardTransport};
 use objects::{ClassError, Engine};
-use placement::{FailureDomains, Layout};
+use placement::{Drive, FailureDomains, Layout};
 use runtime::{Progress, Worker};
 use tenancy::Keychain;
 use types::{ClusterId, NodeId, Revision, StorageClass, UnixMillis};
@@ -43,6 +43,8 @@ pub struct ClusterSync {
     pub replicas: Option<usize>,
     /// How data is cut, as `cluster.toml` says it.
     pub geometry: Option<Geometry>,
+    /// `--join`.
+    pub listed: Vec<NodeAddress>,
 }
 
 impl ClusterSync {
@@ -65,23 +67,37 @@ impl ClusterSync {
         let nodes = nodes.into_iter().filter_map(carrier).collect();
         self.routes.replace(RouteTable { drives, nodes });
         let Some(keeper) = &self.keeper else { return };
+        let drives = self.replica_drives(layout, known);
+        let sites = drives.iter().filter_map(|drive| site_of(layout, drive));
+        keeper.spread(layout, sites.collect(), self.wanted_voters(&drives));
+    }
+
+    /// The drives that may have a metadata replica.
+    pub(super) fn replica_drives<'a>(
+        &self,
+        layout: &'a Layout,
+        known: &[Recorded],
+    ) -> Vec<&'a Drive> {
         let own = self.node.roles();
-        let takes_replicas = |drive: &&placement::Drive| {
+        let takes_replicas = |drive: &&Drive| {
             let node = known.iter().find(|node| node.id == drive.node);
             let roles =
                 if drive.node == self.id { own } else { node.map_or(own, |n| &n.facts.roles) };
             roles.contains(&Role::Metadata)
         };
         let candidates = layout.drives.iter().filter(takes_replicas);
-        let (drives, sites): (Vec<_>, Vec<_>) =
-            candidates.filter_map(|drive| Some((drive, site_of(layout, drive)?))).unzip();
-        keeper.spread(layout, sites, voters(drives, self.replicas));
+        candidates.filter(|drive| site_of(layout, drive).is_some()).collect()
+    }
+
+    /// The number of metadata replicas for these [`Self::replica_drives`].
+    pub(super) fn wanted_voters(&self, drives: &[&Drive]) -> usize {
+        voters(drives.to_vec(), self.replicas)
     }
 }
 
 /// The number of metadata replicas for `drives`. Unless an operator has `asked` for one, it is lowered until no machine or
 /// zone needs to hold a majority: five replicas on 6+1+1 drives would not survive the first machine.
-fn voters(drives: Vec<&placement::Drive>, asked: Option<usize>) -> usize {
+fn voters(drives: Vec<&Drive>, asked: Option<usize>) -> usize {
     // What was asked for may be too much for as many drives as there are now.
     if let (Some(_), Ok(count)) = (asked, wanted(drives.len(), asked)) {
         return count;
@@ -182,6 +198,7 @@ impl SyncWorker {
 
     async fn look(&mut self) -> anyhow::Result<()> {
         self.follow_sweeps().await?;
+        let obstacle = self.forming_obstacle().await;
         let revision = self.kv.settled(kv::Slices::CONTROL).await?;
         if self.looked != Some(revision) || self.routed != self.followed.node.directory.version() {
             self.looked = None;
@@ -189,7 +206,16 @@ impl SyncWorker {
             self.looked = Some(revision);
             self.followed.node.note_followed(revision);
         }
+        // Only now, so that a machine is ready with the geometry of the complete cluster.
+        self.followed.node.note_forming(obstacle);
         self.renewal.step(&self.followed.node).await
+    }
+
+    /// A failure is an obstacle and no error, because the cluster forms only if this worker follows the layout.
+    async fn forming_obstacle(&self) -> Option<String> {
+        self.followed.node.forming()?;
+        let finished = self.followed.finish_forming(&self.records).await;
+        finished.unwrap_or_else(|error| Some(format!("{error:#}")))
     }
 
     /// Reads all nodes and the layout, which grow with the cluster.
