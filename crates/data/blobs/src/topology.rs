@@ -25,8 +25,12 @@ pub struct Topology {
 }
 
 /// The geometry of blobs whose class names none. It follows the number of drives, unless that would not survive one
-/// zone (from three on) or machine (from three on). Then it is the survivor that takes the least space.
+/// zone (from three on) or machine (from three on). Then it is the survivor that takes the least space. A machine
+/// that is down and its stand-in [count as one](Layout::uncounted).
 pub fn default_geometry(layout: &Layout) -> Geometry {
+    let uncounted = layout.uncounted(layout.staying());
+    let counted = layout.drives.iter().filter(|drive| !uncounted.contains(&drive.node));
+    let layout = &Layout { drives: counted.cloned().collect(), ..Layout::empty() };
     let usual = Geometry::default_for(layout.active().count());
     let levels = FailureDomains::of(layout.staying());
     let Some(domains) = levels.first() else { return usual };

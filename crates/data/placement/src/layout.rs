@@ -1,6 +1,6 @@
 //! The layout: which drives the cluster has. Data and its rules; the choosing is in `rank`.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use serde::{Deserialize, Serialize};
 use types::{BlobId, DriveId, ErrorKind, NodeId};
@@ -27,6 +27,8 @@ pub struct Layout {
     pub removed: Vec<RemovedDrive>,
     /// The drives that an operator has dedicated to metadata. The mark outlasts a drain; their role keeps shards away.
     pub dedicated: BTreeSet<DriveId>,
+    /// For each machine that is down, those that have joined meanwhile. See [`Layout::uncounted`].
+    pub stand_ins: BTreeMap<NodeId, BTreeSet<NodeId>>,
 }
 
 /// A drive that has left the layout.
@@ -158,6 +160,7 @@ impl Layout {
             overrides: Vec::new(),
             removed: Vec::new(),
             dedicated: BTreeSet::new(),
+            stand_ins: BTreeMap::new(),
         }
     }
 
@@ -254,6 +257,9 @@ impl Layout {
         next.removed.drain(..next.removed.len().saturating_sub(Self::REMOVED_MAX));
         next.drives.retain(|drive| drive.id != id);
         next.dedicated.remove(&id);
+        if !next.drives.iter().any(|other| other.node == drive.node) {
+            next.stand_ins.remove(&drive.node);
+        }
         next.overrides.retain(|change| change.from != id && change.to != id);
         Ok(next)
     }
@@ -331,7 +337,7 @@ impl Layout {
         self.active().filter(|drive| up(drive.id)).count()
     }
 
-    fn next(&self) -> Self {
+    pub(crate) fn next(&self) -> Self {
         Self { epoch: self.epoch.saturating_add(1), ..self.clone() }
     }
 }
@@ -349,13 +355,17 @@ struct Wire {
     removed: Vec<RemovedDrive>,
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     dedicated: BTreeSet<DriveId>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    stand_ins: BTreeMap<NodeId, BTreeSet<NodeId>>,
 }
 
 const WIRE_VERSION: u32 = 1;
 
 impl From<Layout> for Wire {
-    fn from(Layout { epoch, drives, groups, overrides, removed, dedicated }: Layout) -> Self {
-        Self { v: WIRE_VERSION, epoch, groups, drives, overrides, removed, dedicated }
+    fn from(
+        Layout { epoch, drives, groups, overrides, removed, dedicated, stand_ins }: Layout,
+    ) -> Self {
+        Self { v: WIRE_VERSION, epoch, groups, drives, overrides, removed, dedicated, stand_ins }
     }
 }
 
@@ -363,12 +373,12 @@ impl TryFrom<Wire> for Layout {
     type Error = LayoutError;
 
     fn try_from(
-        Wire { v, epoch, groups, drives, overrides, removed, dedicated }: Wire,
+        Wire { v, epoch, groups, drives, overrides, removed, dedicated, stand_ins }: Wire,
     ) -> Result<Self, LayoutError> {
         if v != WIRE_VERSION {
             return Err(LayoutError::UnknownVersion(v));
         }
-        let layout = Self { epoch, drives, groups, overrides, removed, dedicated };
+        let layout = Self { epoch, drives, groups, overrides, removed, dedicated, stand_ins };
         layout.check()?;
         Ok(layout)
     }

@@ -9,6 +9,7 @@ mod census;
 mod domains;
 mod layout;
 mod rank;
+mod stand_ins;
 mod tier;
 
 pub use census::{DriveDomains, ShardCensus, ShardGroup, ShardSpread, Tolerance};

@@ -43,6 +43,12 @@ fn containers_form_clusters_from_a_shared_secret() {
 }
 
 #[test]
+fn a_cluster_forms_before_it_is_ready_replaces_a_volume_and_stops_in_time() {
+    soak::needs!(Python);
+    run("forming.py", "Forming");
+}
+
+#[test]
 fn pools_of_gateways_serve_and_leave_nothing_behind() {
     soak::needs!(Python, Program("helm"));
     run("gateways.py", "GatewayPools");

@@ -17,7 +17,7 @@ use crate::http::{Request, Slowness};
 use crate::operator::Operator;
 use crate::pair::Pair;
 use crate::plan::ClusterPlan;
-use crate::site::{CommandOutput, Server, Site, SiteName, Stage};
+use crate::site::{CommandOutput, Server, Site, SiteName, Stage, has_problem};
 use crate::timeline::Timeline;
 use crate::weather::{Weather, listed};
 use crate::{Checked, Finding, plan, service};
@@ -267,12 +267,14 @@ async fn form(site: &Rc<Site>, clients: &Clients, operator: &Operator<'_>) -> Ch
         site.world.timeout(FORMING_TIME, operator.snapshot_founder()).await;
     }
     let all_are_ready = async || {
+        let mut verdict = Ok(());
         for server in site.servers() {
-            if !server.is_ready(site).await {
-                return Ok(Err(format!("{server} is not ready")));
+            match server.is_ready(site).await {
+                true => check_formed(site, &server).await?,
+                false => verdict = Err(format!("{server} is not ready")),
             }
         }
-        Ok(Ok(()))
+        Ok(verdict)
     };
     within(site, CHECK, FORMING_TIME, all_are_ready).await?;
     if let Some([data, parity]) = site.plan.geometry {
@@ -285,6 +287,23 @@ async fn form(site: &Rc<Site>, clients: &Clients, operator: &Operator<'_>) -> Ch
     }
     let first = &site.servers()[0];
     within(site, CHECK, FORMING_TIME, async || clients.prepare(first).await).await
+}
+
+/// A new cluster's `server` has said that it is ready.
+async fn check_formed(site: &Site, server: &Server) -> Checked {
+    const CHECK: &str = "a new cluster is ready only once it has formed";
+
+    if site.plan.transport.is_none() || server.runs_former_program(site) {
+        return Ok(());
+    }
+    let health = server.ask(site, "/health").await;
+    let machines = health["nodes"].as_array().map_or(0, Vec::len);
+    let lacks_voters = has_problem(&health, "metadata has ");
+    if machines != site.plan.drives.len() || lacks_voters {
+        let evidence = format!("{server} has {machines} machines, and {}", health["problems"]);
+        return Err(Finding::new(CHECK, evidence));
+    }
+    Ok(())
 }
 
 async fn heal(site: &Site, operator: &Operator<'_>) -> Checked {

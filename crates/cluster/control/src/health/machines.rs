@@ -87,10 +87,10 @@ impl Report {
         let mut with_drives = self.nodes.iter().map(|other| other.id);
         let successor =
             with_drives.find(|id| answering.contains_key(id) && urls.get(id) == Some(url))?;
-        // The manual has the command for the removal, because it also says when that is not safe.
         Some(format!(
             "machine {successor} has taken the address of machine {former}, {url}. A server that starts without its \
-             disks joins as a new machine. Check its mounts, and see docs/operate/replace.md before you remove either"
+             disks joins as a new machine. Mount the former disks; if they are lost, run `undercroft node remove \
+             {former} --forced`. While the cluster is unhealthy, see docs/operate/replace.md first"
         ))
     }
 
@@ -156,6 +156,10 @@ mod tests {
         let [problem] = &report.line_problems()[..] else { panic!("one problem") };
         assert!(problem.starts_with(&format!("machine {successor} has taken")), "{problem}");
         assert!(problem.contains(&format!("the address of machine {former}")), "{problem}");
+        assert!(
+            problem.contains(&format!("`undercroft node remove {former} --forced`")),
+            "{problem}"
+        );
 
         machines(&mut report).urls.insert(successor, "grpc://10.0.0.4:7400".to_owned());
         assert_eq!(report.line_problems(), [""; 0], "it is only down");

@@ -3,6 +3,7 @@
 //! Each node counts the blobs that wait in its share. A report sums them, and names the obstacles from its own view of
 //! the drives.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use host::node::Node;
 use net::{DriveState, DriveStatus};
 use objects::{Engine, RepairWaits};
 use placement::{Drive, DriveRole};
-use types::UnixMillis;
+use types::{NodeId, UnixMillis};
 
 use crate::health::{Findings, HealthCheck};
 use crate::words::counted;
@@ -82,7 +83,8 @@ impl HealthCheck for RepairCheck {
         let RepairWaits { repairs, postponed, moves, exposed, .. } = waits;
         let mut found = Findings::default();
         if repairs + moves > 0 {
-            let why = obstacles(&engine.drive_statuses().await);
+            let urls = self.node.upgrade().map(|node| node.machines()).unwrap_or_default();
+            let why = obstacles(&engine.drive_statuses().await, &urls);
             let kinds = [(repairs, "repair"), (moves, "move or re-encoding")];
             for (count, what) in kinds.into_iter().filter(|(count, _)| *count > 0) {
                 let blobs = counted(count, "blob", "blobs");
@@ -108,15 +110,24 @@ impl HealthCheck for RepairCheck {
     }
 }
 
-/// The drives that take no shards, and the remedy for each kind.
-fn obstacles(drives: &[(Drive, DriveStatus)]) -> String {
+/// The drives that take no shards, and the remedy for each kind. `urls` has the node URL of each machine.
+fn obstacles(drives: &[(Drive, DriveStatus)], urls: &BTreeMap<NodeId, String>) -> String {
+    // Another problem names both machines, and the one command that mends this.
+    const DISPLACED: &str = "on a machine whose address another has taken";
     const OFFLINE: &str = "offline or failing. Bring each back online, replace it (`undercroft drive replace ID`), \
                            add a drive, or remove it without its data (`undercroft drive remove ID --forced`)";
     const FULL: &str = "short of space. Add a drive to each such machine, or free space";
     const DISABLED: &str = "disabled. Enable each (`undercroft drive enable ID`)";
+    let is_displaced = |node: NodeId| {
+        let mut present = drives.iter().filter(|(_, status)| status.state != DriveState::Away);
+        let has_url =
+            |other: NodeId| urls.get(&other).is_some_and(|it| urls.get(&node) == Some(it));
+        present.any(|(other, _)| other.node != node && has_url(other.node))
+    };
     let obstacle = |drive: &Drive, status: &DriveStatus| match (drive.state, status.state) {
         (DriveRole::Metadata | DriveRole::Out, _) => None,
         (DriveRole::Disabled, _) => Some(DISABLED),
+        (_, DriveState::Away) if is_displaced(drive.node) => Some(DISPLACED),
         (_, DriveState::Away | DriveState::Suspect) => Some(OFFLINE),
         (DriveRole::Draining, _) => None,
         _ => (!objects::has_spare_room(status, 0) || status.missing_bytes > 0).then_some(FULL),
@@ -131,7 +142,8 @@ fn obstacles(drives: &[(Drive, DriveStatus)]) -> String {
             _ => format!("drives {named}{more} are {kind}"),
         })
     };
-    let sentences: Vec<_> = [OFFLINE, FULL, DISABLED].into_iter().filter_map(sentence).collect();
+    let sentences: Vec<_> =
+        [DISPLACED, OFFLINE, FULL, DISABLED].into_iter().filter_map(sentence).collect();
     if !sentences.is_empty() {
         return sentences.join("; ");
     }
@@ -148,7 +160,7 @@ fn obstacles(drives: &[(Drive, DriveStatus)]) -> String {
 #[cfg(test)]
 mod tests {
     use placement::DriveTier;
-    use types::{DriveId, NodeId, RefillId};
+    use types::{DriveId, RefillId};
 
     use super::*;
 
@@ -166,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refill_is_not_reported_as_a_failed_repair() {
+    fn a_refill_is_no_failed_repair_and_a_displaced_drive_gets_no_advice_of_its_own() {
         const ROOM: u64 = 1 << 40;
         let drive = Drive {
             id: DriveId::new(1),
@@ -185,9 +197,20 @@ mod tests {
             ..DriveStatus::AWAY
         };
         let refilling = DriveStatus { refill: Some(RefillId::new(1)), ..up };
-        let why = |all: [DriveStatus; 2]| obstacles(&all.map(|status| (drive.clone(), status)));
+        let why = |all: [DriveStatus; 2]| {
+            obstacles(&all.map(|status| (drive.clone(), status)), &BTreeMap::new())
+        };
         assert!(why([up, up]).starts_with("the last attempt failed"));
         assert!(why([up, refilling]).starts_with("the refill of"));
         assert!(why([DriveStatus::AWAY, refilling]).contains("offline"));
+
+        let successor = Drive { id: DriveId::new(2), node: NodeId::new(2), ..drive.clone() };
+        let mut urls = BTreeMap::from([1, 2].map(|id| (NodeId::new(id), "grpc://a:1".to_owned())));
+        let drives = [(drive.clone(), DriveStatus::AWAY), (successor, up)];
+        let displaced =
+            format!("drive {} is on a machine whose address another has taken", drive.id);
+        assert_eq!(obstacles(&drives, &urls), displaced);
+        urls.insert(NodeId::new(2), "grpc://b:1".to_owned());
+        assert!(obstacles(&drives, &urls).contains("undercroft drive replace"));
     }
 }

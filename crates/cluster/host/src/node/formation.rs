@@ -119,7 +119,7 @@ impl ClusterSync {
         let voters = status.members.iter().filter(|member| votes(member.state));
         let voters: Vec<DriveId> = voters.map(|member| member.drive).collect();
         let drives = self.replica_drives(&layout, nodes);
-        let wanted = self.wanted_voters(&drives);
+        let wanted = self.wanted_voters(&layout, &drives);
         // A gateway need not know `--metadata-replicas`, so it leaves the decision to the others.
         let decides = layout.nodes().contains(&self.id);
         let undecided = || (!decides).then(|| "no machine with drives has confirmed it".to_owned());

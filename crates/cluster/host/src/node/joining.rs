@@ -11,7 +11,7 @@ use bytes::Bytes;
 use kv_raft::HistoryId;
 use membership::Records;
 use membership::authority::{self, AuthorityError};
-use membership::nodes::{NodeFacts, Role};
+use membership::nodes::{self, NodeFacts, Role};
 use membership::secret::{JoinSecret, PeerStanding, SecretReply, SecretRequest};
 use membership::tokens::{JoinRequest, Signer, Token, Tokens};
 use net::{
@@ -27,6 +27,7 @@ use tokio::sync::OnceCell;
 use types::{ClusterId, DriveId, NodeId, UnixMillis};
 
 use super::departures;
+use super::directory::Directory;
 use super::files::{Facts, NodeFiles, Reach, everything};
 use crate::home::{KEYS, MachineFiles};
 use crate::metadata::{Engine, Marker, Whereabouts};
@@ -151,6 +152,7 @@ impl Invitations {
 pub(super) struct Door {
     pub(super) invitations: Arc<Invitations>,
     pub(super) cluster: String,
+    pub(super) directory: Arc<Directory>,
     /// Of the replicas that this process began with.
     pub(super) history: Option<HistoryId>,
     /// Tells whether the metadata has left those replicas since.
@@ -214,6 +216,12 @@ impl Door {
         let mut peers: BTreeMap<NodeId, String> = joined.peers.iter().filter_map(url).collect();
         peers.insert(self.own.0, self.own.1.to_string());
         tracing::info!(node = %joined.node.id, "a node has joined");
+        // Before the answer, so before its drives are in the layout. The token is spent, so a failure refuses nothing.
+        let silent = self.directory.silent();
+        let noted = nodes::note_arrival(&self.invitations.records, joined.node.id, &silent).await;
+        if let Err(error) = noted {
+            tracing::warn!(%error, "the default geometry may count both the new machine and one that is down");
+        }
         for (former, url) in peers.iter().filter(|(_, url)| **url == knock.url) {
             tracing::warn!(
                 "an empty machine has joined at {url}, the address of node {former}. Mount that node's drives. If they \

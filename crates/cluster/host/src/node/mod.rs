@@ -305,6 +305,7 @@ impl Node {
         self.services.join.set(Arc::new(Door {
             invitations: invitations.clone(),
             cluster: cluster.to_string(),
+            directory: self.directory.clone(),
             history,
             whereabouts,
             own: (id, self.reach.url.clone()),

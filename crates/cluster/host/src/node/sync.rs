@@ -69,7 +69,7 @@ impl ClusterSync {
         let Some(keeper) = &self.keeper else { return };
         let drives = self.replica_drives(layout, known);
         let sites = drives.iter().filter_map(|drive| site_of(layout, drive));
-        keeper.spread(layout, sites.collect(), self.wanted_voters(&drives));
+        keeper.spread(layout, sites.collect(), self.wanted_voters(layout, &drives));
     }
 
     /// The drives that may have a metadata replica.
@@ -90,8 +90,10 @@ impl ClusterSync {
     }
 
     /// The number of metadata replicas for these [`Self::replica_drives`].
-    pub(super) fn wanted_voters(&self, drives: &[&Drive]) -> usize {
-        voters(drives.to_vec(), self.replicas)
+    pub(super) fn wanted_voters(&self, layout: &Layout, drives: &[&Drive]) -> usize {
+        let uncounted = layout.uncounted(drives.iter().copied());
+        let counted = drives.iter().copied().filter(|drive| !uncounted.contains(&drive.node));
+        voters(counted.collect(), self.replicas)
     }
 }
 
@@ -230,6 +232,10 @@ impl SyncWorker {
         self.engine.set_layout(layout.clone(), geometry);
         (self.on_layout)(&layout);
         self.cut_as_asked().await?;
+        if layout.stand_ins.contains_key(&self.followed.id) {
+            // This machine is down no more.
+            nodes::note_arrival(&self.records, self.followed.id, &[]).await?;
+        }
         self.layout = Some(revision);
         Ok(())
     }

@@ -7,6 +7,7 @@
 
 mod ephemeral;
 mod facts;
+mod stand_ins;
 #[cfg(test)]
 mod tests;
 
@@ -20,6 +21,7 @@ use crate::version;
 pub use ephemeral::forget_ephemeral;
 pub(crate) use facts::is_label;
 pub use facts::{CERTIFICATE_LIFE, InvalidFacts, NodeFacts, Role};
+pub use stand_ins::note_arrival;
 
 /// A node, as it is recorded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -120,6 +120,43 @@ async fn a_node_goes_without_its_drives_or_by_force() {
 }
 
 #[tokio::test]
+async fn a_machine_stands_in_for_a_silent_one_and_for_one_at_its_address_from_format_5_on() {
+    let bed = Bed::new().await;
+    let mut layout = Layout::empty();
+    for number in 1..=3 {
+        let node = join(&bed, number).await;
+        enable(&bed.records, node).await.expect("it serves");
+        layout.drives.push(Drive {
+            id: DriveId::new(number),
+            node,
+            zone: String::new(),
+            tier: placement::DriveTier::Hot,
+            capacity_bytes: 1,
+            state: DriveRole::Active,
+            path_hint: String::new(),
+        });
+    }
+    let [former, silent, newcomer] = [1, 2, 4].map(NodeId::new);
+    register(&bed.records, newcomer, facts(former)).await.expect("is new");
+    let key = records::key(control::LAYOUT).expect("a key");
+    let mut batch = Batch::default();
+    batch.put(key.clone(), control::encode(&layout).expect("JSON"));
+    assert!(bed.records.commit(batch).await.expect("answers"));
+    let offline_after = async |id, silent: &[NodeId]| {
+        note_arrival(&bed.records, id, silent).await.expect("is recorded");
+        let (now, _) = bed.records.find::<Layout>(&key).await.expect("reads").expect("is there");
+        Vec::from_iter(now.stand_ins.into_keys())
+    };
+    assert_eq!(offline_after(newcomer, &[silent]).await, []);
+
+    let mut batch = Batch::default();
+    version::create(&mut batch, 5, UnixMillis(0)).expect("a record");
+    assert!(bed.records.commit(batch).await.expect("answers"));
+    assert_eq!(offline_after(newcomer, &[silent]).await, [former, silent]);
+    assert_eq!(offline_after(silent, &[]).await, [former]);
+}
+
+#[tokio::test]
 async fn what_a_node_says_is_checked_and_kept() {
     let bed = Bed::new().await;
     let id = join(&bed, 1).await;

@@ -59,6 +59,16 @@ fn the_default_geometry_follows_the_machines() {
 }
 
 #[test]
+fn a_machine_that_joins_while_another_is_down_widens_the_geometry_only_after_its_return() {
+    let five = topology([(0, 1); 5]).layout;
+    let offline = NodeId::new(2);
+    let replaced = five.with_stand_in(NodeId::new(5), &[offline].into()).expect("a change");
+    assert_eq!(default_geometry(&replaced).to_string(), "3+1");
+    let returned = replaced.with_stand_in(offline, &BTreeSet::new()).expect("a change");
+    assert_eq!(default_geometry(&returned).to_string(), "3+2");
+}
+
+#[test]
 fn every_write_survives_a_machine_and_a_zone_even_while_another_is_offline() {
     for seed in 0..soak::size(200, 5000) {
         let entropy = SimEntropy::new(seed);

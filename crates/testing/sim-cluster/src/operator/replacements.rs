@@ -128,10 +128,12 @@ impl Operator<'_> {
         let Some(id) = server.former_node_id.take() else { return Ok(()) };
         site.timeline.step(format_args!("{server} has joined as a new machine"));
         let problem = format!("has taken the address of machine {id}");
+        let remedy = format!("undercroft node remove {id} --forced");
         let is_named = async || {
             let health = server.ask(site, "/health").await;
             // The former release says that only in its log.
-            match has_problem(&health, &problem) || server.runs_former_program(site) {
+            let is_advised = has_problem(&health, &problem) && has_problem(&health, &remedy);
+            match is_advised || server.runs_former_program(site) {
                 true => Ok(()),
                 false => Err(health["problems"].to_string()),
             }

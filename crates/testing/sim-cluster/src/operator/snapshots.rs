@@ -22,7 +22,8 @@ impl Operator<'_> {
     pub(crate) async fn snapshot_founder(&self) {
         let site = self.site;
         let founder = site.servers()[0].clone();
-        while !founder.is_ready(site).await {
+        // It is not ready before they have.
+        while founder.ask(site, "/health").await["metadata"]["available"] != true {
             site.sleep(Duration::from_millis(50)).await;
         }
         self.snapshot(vec![founder]).await;
