@@ -90,7 +90,7 @@ impl Report {
         Some(format!(
             "machine {successor} has taken the address of machine {former}, {url}. A server that starts without its \
              disks joins as a new machine. Mount the former disks; if they are lost, run `undercroft node remove \
-             {former} --forced`. While the cluster is unhealthy, see docs/operate/replace.md first"
+             {former} --forced`. It can lose data, so check first with docs/operate/replace.md"
         ))
     }
 
