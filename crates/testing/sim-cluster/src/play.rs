@@ -299,7 +299,9 @@ async fn check_formed(site: &Site, server: &Server) -> Checked {
     let health = server.ask(site, "/health").await;
     let machines = health["nodes"].as_array().map_or(0, Vec::len);
     let lacks_voters = has_problem(&health, "metadata has ");
-    if machines != site.plan.drives.len() || lacks_voters {
+    // Health lists no gateways.
+    let planned = site.plan.drives.iter().filter(|drives| **drives > 0).count();
+    if machines != planned || lacks_voters {
         let evidence = format!("{server} has {machines} machines, and {}", health["problems"]);
         return Err(Finding::new(CHECK, evidence));
     }
