@@ -15,13 +15,14 @@ use crate::identities::{attachments, explain, groups, policies, providers, roles
 use crate::jobs::{CancelJob, ListJobs, ShowJob, StartJob};
 use crate::keyring_copy::{ConfirmKeyringCopy, ExportKeyring};
 use crate::one_address::{DisableOneAddress, EnableOneAddress, GetOneAddress};
-use crate::operation::Entry;
 use crate::operation::Method::{Delete, Get, Post};
+use crate::operation::{Entry, Request};
 use crate::process::{clock, logs, machine};
 use crate::setup::{ApplySetup, ExportSecrets, ExportSetup};
 use crate::topology::dedication::DedicateDrive;
 use crate::topology::{classes, drives, losses, nodes, tokens, upgrade};
 use crate::trace::TraceRequests;
+use crate::transport::backup_stream::{ClientLink, StreamArguments};
 use crate::{metadata, site, status, tenants};
 
 /// Every operation. A line here gives it a message on the control socket and, with a route, a path in the admin API and in the OpenAPI document.
@@ -193,6 +194,11 @@ pub static OPERATIONS: &[Entry] = &[
     Entry::local::<metadata::ListMissing>(),
     Entry::local::<metadata::ExamineTableBackups>(),
 ];
+
+/// The one request that is not in [`OPERATIONS`], because it needs the connection of its client.
+pub(crate) fn streamed_backup(arguments: StreamArguments, client: ClientLink) -> Box<dyn Request> {
+    Box::new(metadata::StreamRequest { arguments, client })
+}
 
 #[cfg(test)]
 mod tests {

@@ -66,7 +66,7 @@ pub struct BackupSummary {
 }
 
 /// One backup, of a running or a stopped store.
-pub(crate) struct BackupJob<'a> {
+pub(super) struct BackupJob<'a> {
     target: BackupTarget<'a>,
     retain_s: u64,
 }
@@ -150,11 +150,11 @@ impl BackupTarget<'_> {
 }
 
 impl<'a> BackupJob<'a> {
-    pub(crate) fn streamed(sink: &'a mut dyn Sink, retain_s: u64) -> Self {
+    pub(super) fn streamed(sink: &'a mut dyn Sink, retain_s: u64) -> Self {
         Self { target: BackupTarget::Stream(sink), retain_s }
     }
 
-    pub(crate) async fn run(
+    pub(super) async fn run(
         mut self,
         control: &Control,
         progress: &Progress,

@@ -17,10 +17,10 @@ mod outbound;
 mod recover;
 mod restore;
 mod status;
+mod streamed_backup;
 mod verify;
 
 pub use adoption::ShardSearch;
-pub(crate) use backup::BackupJob;
 pub use backup::{Backup, BackupSummary, STANDARD_OUTPUT, backup, stream_backup};
 pub use copy::{CopiedAtRest, CopySummary, copy, parse_location};
 pub use error::MetadataError;
@@ -42,6 +42,7 @@ pub use restore::{ForcePlan, ForcedReplica, LostMachines, RestorePlan, Restored,
 pub use status::{
     GetMetadataStatus, MetadataStatus, MetadataSurvey, SetAsideReplica, StoreDetails, survey,
 };
+pub(crate) use streamed_backup::StreamRequest;
 pub use verify::{Verification, Verify};
 
 use std::path::PathBuf;

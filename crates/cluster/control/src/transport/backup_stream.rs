@@ -3,23 +3,18 @@
 //! The server sends a [`Line::Piece`] and its bytes, and waits for the client's [`Receipt`]. So one piece is in memory,
 //! and the server records the backup only after the client has written all of it.
 
+use std::io;
 use std::time::Duration;
-use std::{fmt, io};
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
 use kv::transfer::Sink;
 use runtime::Clock;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 use tokio::net::unix::OwnedReadHalf;
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::protocol::{Line, Receipt};
-use crate::handles::Control;
-use crate::metadata::{Backup, BackupJob};
-use crate::operation::{self, Operation as _, Progress, Refusal, Request};
 
 /// The name on the socket. A server that cannot stream refuses it, where `backup` would create a file.
 pub(super) const STREAM_BACKUP: &str = "stream_backup";
@@ -30,9 +25,9 @@ const RECEIPT_MAX_BYTES: u64 = 4096;
 
 /// The arguments of [`STREAM_BACKUP`].
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct StreamArguments {
-    /// As in [`Backup`].
-    pub(super) retain_s: u64,
+pub(crate) struct StreamArguments {
+    /// Seconds for which the backup's hold lasts; 0 for no hold.
+    pub(crate) retain_s: u64,
 }
 
 /// A line for the client, and the bytes that follow it.
@@ -42,57 +37,20 @@ pub(super) struct Outgoing {
 }
 
 /// The server's end of a connection whose request has been read.
-pub(super) struct ClientLink {
+pub(crate) struct ClientLink {
     pub(super) output: UnboundedSender<Outgoing>,
     pub(super) input: BufReader<OwnedReadHalf>,
 }
 
-/// The request. For the audit log and the rules of sites, it is a [`Backup`].
-pub(super) struct StreamRequest {
-    pub(super) arguments: StreamArguments,
-    pub(super) client: ClientLink,
-}
-
-struct ClientSink<'a> {
-    client: ClientLink,
-    clock: &'a dyn Clock,
+/// Sends the bytes of a backup to the client.
+pub(crate) struct ClientSink<'a> {
+    pub(crate) client: ClientLink,
+    pub(crate) clock: &'a dyn Clock,
 }
 
 impl From<Line> for Outgoing {
     fn from(line: Line) -> Self {
         Self { line, bytes: Bytes::new() }
-    }
-}
-
-impl fmt::Debug for StreamRequest {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.debug_struct("StreamBackup").field("retain_s", &self.arguments.retain_s).finish()
-    }
-}
-
-impl Request for StreamRequest {
-    fn name(&self) -> &'static str {
-        Backup::NAME
-    }
-
-    fn is_polled(&self) -> bool {
-        false
-    }
-
-    fn arguments(&self) -> Value {
-        json!({ "file": "-", "retain_s": self.arguments.retain_s })
-    }
-
-    fn execute<'a>(
-        self: Box<Self>,
-        control: &'a Control,
-        progress: &'a Progress,
-    ) -> BoxFuture<'a, Result<Value, Refusal>> {
-        Box::pin(async move {
-            let mut sink = ClientSink { client: self.client, clock: &*control.runtime.clock };
-            let job = BackupJob::streamed(&mut sink, self.arguments.retain_s);
-            operation::reply_as_json(job.run(control, progress).await?)
-        })
     }
 }
 

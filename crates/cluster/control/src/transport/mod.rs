@@ -1,6 +1,6 @@
 //! The control socket, through which commands reach a running server.
 
-mod backup_stream;
+pub(crate) mod backup_stream;
 pub mod client;
 pub(crate) mod protocol;
 pub mod registry;

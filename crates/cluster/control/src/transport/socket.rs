@@ -14,10 +14,10 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, Buf
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{Semaphore, mpsc, watch};
 
-use crate::catalog::OPERATIONS;
+use crate::catalog::{OPERATIONS, streamed_backup};
 use crate::handles::Control;
 use crate::operation::{Progress, Request};
-use crate::transport::backup_stream::{ClientLink, Outgoing, STREAM_BACKUP, StreamRequest};
+use crate::transport::backup_stream::{ClientLink, Outgoing, STREAM_BACKUP};
 use crate::transport::protocol::{Line, SOCKET, decode, short_path};
 
 const REQUEST_MAX_BYTES: u64 = 16 << 20;
@@ -192,7 +192,7 @@ fn parse(message: &str, client: ClientLink) -> Result<Box<dyn Request>, String> 
     let (name, arguments) = decode(message).ok_or("the message names no operation")?;
     if name == STREAM_BACKUP {
         let arguments = serde_json::from_value(arguments).map_err(|error| error.to_string())?;
-        return Ok(Box::new(StreamRequest { arguments, client }));
+        return Ok(streamed_backup(arguments, client));
     }
     let entry = OPERATIONS.iter().find(|entry| entry.name == name);
     let entry = entry.ok_or_else(|| format!("there is no operation {name:?}"))?;
