@@ -7,12 +7,14 @@ x-environment: &environment
   # An empty value withdraws the secret once the cluster has formed.
   UNDERCROFT_JOIN_SECRET: ${UNDERCROFT_JOIN_SECRET?make one with openssl rand -hex 32}
   UNDERCROFT_JOIN: grpc://node1:7400,grpc://node2:7400,grpc://node3:7400,grpc://node4:7400
+  # With true, empty volumes never become a new cluster.
+  UNDERCROFT_JOIN_ONLY: ${UNDERCROFT_JOIN_ONLY:-false}
   UNDERCROFT_NODE_LISTEN: 0.0.0.0:7400
   UNDERCROFT_CONSOLE_LISTEN: 0.0.0.0:9002
   UNDERCROFT_DATA: /data
 
 x-node: &node
-  image: undercroft:0.5.0
+  image: ${UNDERCROFT_IMAGE:-undercroft:0.5.0}
   command: [serve]
   init: true
   # Each node has a volume for /tmp, where a restore decrypts its backup.
@@ -21,6 +23,8 @@ x-node: &node
   security_opt: ["no-new-privileges:true"]
   restart: unless-stopped
   stop_grace_period: 40s
+  # Podman drops the health check of an OCI image.
+  healthcheck: { test: [CMD, /usr/bin/undercroft, health], interval: 5s, timeout: 10s, start_period: 2m, retries: 3 }
 
 # No node may depend on the health of another: the first one is ready only after all have started.
 services:

@@ -2,7 +2,7 @@
 # docker compose -f four-nodes.yaml -f proxy.yaml -f gateways.yaml up -d --scale gateway=3
 services:
   gateway:
-    image: undercroft:0.5.0
+    image: ${UNDERCROFT_IMAGE:-undercroft:0.5.0}
     command: [serve]
     environment:
       UNDERCROFT_ACCESS_KEY_ID: ${UNDERCROFT_ACCESS_KEY_ID:?choose an access key id}
@@ -25,5 +25,7 @@ services:
     security_opt: ["no-new-privileges:true"]
     restart: unless-stopped
     stop_grace_period: 40s
+    # Podman drops the health check of an OCI image.
+    healthcheck: { test: [CMD, /usr/bin/undercroft, health], interval: 5s, timeout: 10s, start_period: 2m, retries: 3 }
   proxy:
     volumes: ["./Caddyfile.gateways:/etc/caddy/Caddyfile:ro"]

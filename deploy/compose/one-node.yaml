@@ -3,7 +3,7 @@ name: undercroft
 
 services:
   undercroft:
-    image: undercroft:0.5.0
+    image: ${UNDERCROFT_IMAGE:-undercroft:0.5.0}
     command: [server, /data]
     environment:
       UNDERCROFT_ACCESS_KEY_ID: ${UNDERCROFT_ACCESS_KEY_ID:?choose an access key id}
@@ -25,6 +25,8 @@ services:
     security_opt: ["no-new-privileges:true"]
     restart: unless-stopped
     stop_grace_period: 40s
+    # Podman drops the health check of an OCI image.
+    healthcheck: { test: [CMD, /usr/bin/undercroft, health], interval: 5s, timeout: 10s, start_period: 2m, retries: 3 }
 
 volumes:
   data:

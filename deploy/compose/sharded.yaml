@@ -1,6 +1,5 @@
 # Three machines with their metadata in a sharded MongoDB: two shards of three members each. Any one machine may fail.
 # A compose file and a Swarm stack. docs/operate/mongodb.md explains both.
-version: "3.9"
 
 x-environment: &environment
   UNDERCROFT_ACCESS_KEY_ID: ${UNDERCROFT_ACCESS_KEY_ID:?choose an access key id}
@@ -13,7 +12,7 @@ x-environment: &environment
   UNDERCROFT_DATA: /data
 
 x-node: &node
-  image: undercroft:0.5.0
+  image: ${UNDERCROFT_IMAGE:-undercroft:0.5.0}
   command: [serve]
   init: true
   # Each node has a volume for /tmp, where a restore decrypts its backup.

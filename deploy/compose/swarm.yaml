@@ -1,6 +1,8 @@
 # A Swarm stack of three nodes with a drive each, and a pool of gateways. Any one node may be lost.
 # docs/start/containers.md has the labels and secrets that it needs.
-version: "3.9"
+#
+# Swarm names the volumes after the stack. Deploy a new stack as undercroft-swarm, because the volumes undercroft_node1
+# and so on belong to four-nodes.yaml. Never rename an existing stack: under another name it starts empty.
 
 x-environment: &environment
   UNDERCROFT_ACCESS_KEY_ID_FILE: /run/secrets/undercroft-access-key-id
@@ -11,7 +13,8 @@ x-environment: &environment
   UNDERCROFT_CONSOLE_LISTEN: 0.0.0.0:9002
 
 x-server: &server
-  image: ${REGISTRY:?name the registry that has the image}/undercroft:0.5.0
+  # Set either UNDERCROFT_IMAGE, or REGISTRY for REGISTRY/undercroft. Swarm cannot nest one variable in another.
+  image: ${REGISTRY:-}${UNDERCROFT_IMAGE:-/undercroft:0.5.0}
   command: [serve]
   secrets:
     - { source: undercroft-access-key-id, uid: "65532", mode: 0400 }
@@ -65,7 +68,7 @@ services:
       <<: *node-deploy
       placement: { constraints: [node.labels.undercroft3 == true] }
 
-  # Swarm routes to a gateway once the image's health check passes, and replaces one that fails it.
+  # Swarm routes to a gateway once its health check passes, and replaces one that fails it.
   gateway:
     <<: *server
     environment:
@@ -74,6 +77,7 @@ services:
       UNDERCROFT_META: /tmp/meta
       # The server puts the container's address in place of this host.
       UNDERCROFT_NODE_URL: grpc://0.0.0.0:7400
+    healthcheck: { test: [CMD, /usr/bin/undercroft, health], interval: 5s, timeout: 10s, start_period: 2m, retries: 3 }
     # Every host of the swarm opens this port on all its addresses.
     ports: ["9000:9000"]
     # The keyring stays in memory. /data is unused, and would otherwise get an anonymous volume.
