@@ -156,7 +156,7 @@ def compose_containers(*files: str) -> list[Container]:
     services: dict[str, list[Container]] = {}
     for file in files:
         for name, service in yaml.safe_load((DEPLOY / "compose" / file).read_text())["services"].items():
-            if re.search(r"(^|/)undercroft:", service.get("image", "")):
+            if "UNDERCROFT_IMAGE" in service.get("image", ""):
                 services[name] = compose_replicas(name, service)
             for container in services.get(name, []):
                 container.env |= {key: interpolate(value) for key, value in service.get("environment", {}).items()}

@@ -52,6 +52,9 @@ pub(super) const TOOLS: &[Tool] = &[
     // The first package also has the controller manager and the scheduler. `docs/reference/chart.md` names this version.
     tool("kube-apiserver", Source::CondaOnly("kubernetes-server=1.34")),
     tool("kubectl", Source::CondaOnly("kubernetes-client=1.34")),
+    // The tests' stand-in for the engine knows the requests of these versions.
+    pinned("docker", Pins::Conda("docker-cli=29.5.2")),
+    pinned("docker-compose", Pins::Conda("docker-compose=5.5.1")),
     conda("actionlint", "actionlint=1", "-version"),
     // `package.json` requires this version. Debian 12 has Node 18.
     conda(

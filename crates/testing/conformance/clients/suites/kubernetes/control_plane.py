@@ -11,8 +11,9 @@ from pathlib import Path
 from typing import Any
 
 from harness.deploy_harness import output, tool
+from harness.waiting import NotYet, eventually, expect
 
-from suites.operate.operator_model.machine import NotYet, eventually, expect
+from suites.deploy.network import take_over_namespace
 
 Resource = dict[str, Any]
 
@@ -50,8 +51,7 @@ class ControlPlane(ExitStack):
         self._token = secrets.token_hex(16)
 
     def start(self) -> None:
-        assert "state DOWN" in output("ip", "link", "show", "lo"), "each control plane needs a new network namespace"
-        output("ip", "link", "set", "lo", "up")
+        take_over_namespace()
         self.start_etcd("etcd", "127.0.0.1:2379", peer_port=2380)
         self._start_api_server()
         cluster = {"server": f"https://127.0.0.1:{API_PORT}", "certificate-authority": str(self._certificate)}

@@ -1,11 +1,7 @@
-"""A stand-in for the kubelets, the network plugin, the cluster's DNS and a storage driver.
-
-Each pod has a network namespace on one bridge, and a new address. So the chart's ports and names need no substitutes.
-"""
+"""A stand-in for the kubelets, the network plugin, the cluster's DNS and a storage driver."""
 
 import base64
 import http.client
-import itertools
 import json
 import re
 import threading
@@ -14,17 +10,13 @@ import traceback
 from collections.abc import Callable
 from pathlib import Path
 
-from harness.deploy_harness import output
+from suites.deploy.network import BridgeNetwork, NetworkLink
+from suites.deploy.sandbox import BindMount, ContainerSpec, Sandbox
 
 from .control_plane import IN_NAMESPACE, NAMESPACE, ApiError, ControlPlane, Resource
-from .sandbox import BindMount, ContainerSpec, Sandbox
 
 HOSTS = 6
-BRIDGE = "pods"
-# The address at which pods reach the test's other servers.
-OUTSIDE = "10.244.0.1"
 TICK_S = 0.5
-HOSTS_FILE_BYTES = 4096
 
 
 class Kubelets:
@@ -33,21 +25,15 @@ class Kubelets:
     def __init__(self, plane: ControlPlane) -> None:
         self.plane = plane
         self.folder = plane.folder / "pods"
-        self.hosts_file = plane.folder / "hosts"
+        self.network = BridgeNetwork(plane.folder)
         self.pods: dict[str, RunningPod] = {}
         # The errors of its threads, and the probes that a kubelet would have answered with a restart.
         self.faults: list[str] = []
         self.stopping = threading.Event()
-        self._numbers = itertools.count(2)
         self._threads: list[threading.Thread] = []
 
     def start(self) -> None:
         self.folder.mkdir()
-        self.hosts_file.touch()
-        # `ip netns` keeps its names there.
-        output("mount", "-t", "tmpfs", "tmpfs", "/run")
-        output("ip", "link", "add", "name", BRIDGE, "address", "02:00:00:00:00:01", "up", "type", "bridge")
-        output("ip", "address", "add", f"{OUTSIDE}/24", "dev", BRIDGE)
         for name in (f"host-{number}" for number in range(HOSTS)):
             room = {"cpu": "16", "memory": "64Gi", "pods": "110"}
             status = {"capacity": room, "allocatable": room, "conditions": [{"type": "Ready", "status": "True"}]}
@@ -88,7 +74,7 @@ class Kubelets:
             placed = {pod["metadata"]["uid"]: pod for pod in self.plane.items(f"{IN_NAMESPACE}/pods") if "nodeName" in pod["spec"]}
             for uid, pod in placed.items():
                 if uid not in self.pods:
-                    self.pods[uid] = RunningPod(self, pod, next(self._numbers))
+                    self.pods[uid] = RunningPod(self, pod, self.network.connect())
                     self._spawn(self.pods[uid].run)
             for uid, running in self.pods.items():
                 if uid not in placed or "deletionTimestamp" in placed[uid]["metadata"]:
@@ -114,24 +100,21 @@ class Kubelets:
 
     def _publish_names(self) -> None:
         named = [(service, endpoint) for service, endpoint in self.ready_endpoints() if "hostname" in endpoint]
-        lines = [f"{endpoint['addresses'][0]} {endpoint['hostname']}.{service}.{NAMESPACE}.svc.cluster.local\n" for service, endpoint in named]
-        # Pods have this very file mounted, so one write of a fixed length replaces its text.
-        with open(self.hosts_file, "r+") as file:
-            file.write("".join(["127.0.0.1 localhost\n", *lines]).ljust(HOSTS_FILE_BYTES))
+        self.network.publish({f"{endpoint['hostname']}.{service}.{NAMESPACE}.svc.cluster.local": endpoint["addresses"][0] for service, endpoint in named})
 
 
 class RunningPod:
     """One pod, from its placement to its deletion. Its probes ignore `initialDelaySeconds`, which would only cost time."""
 
-    def __init__(self, kubelets: Kubelets, pod: Resource, number: int) -> None:
+    def __init__(self, kubelets: Kubelets, pod: Resource, link: NetworkLink) -> None:
         self.name = pod["metadata"]["name"]
-        self.address = f"10.244.0.{number}"
+        self.address = link.address
         self.deleted = threading.Event()
         self._kubelets = kubelets
         self._plane = kubelets.plane
         self._pod = pod
         [self._container] = pod["spec"]["containers"]
-        self._network = f"pod{number}"
+        self._link = link
         self._folder = kubelets.folder / pod["metadata"]["uid"]
         self._published: Resource = {}
 
@@ -141,14 +124,12 @@ class RunningPod:
 
     def run(self) -> None:
         self._folder.mkdir()
-        self._connect()
         mounts = self._mounts()
         while not self._is_ending():
             self._run_container(mounts)
             self._publish(is_ready=False)
             self.deleted.wait(2)
-        output("ip", "link", "delete", self._network)
-        output("ip", "netns", "delete", self._network)
+        self._link.remove()
         options = {"gracePeriodSeconds": 0, "preconditions": {"uid": self._pod["metadata"]["uid"]}}
         if self.deleted.is_set():
             self._change("DELETE", "", options)
@@ -156,17 +137,10 @@ class RunningPod:
     def _is_ending(self) -> bool:
         return self.deleted.is_set() or self._kubelets.stopping.is_set()
 
-    def _connect(self) -> None:
-        name = self._network
-        output("ip", "netns", "add", name)
-        output("ip", "link", "add", "name", name, "up", "master", BRIDGE, "type", "veth", "peer", "name", "eth0", "netns", name)
-        steps = f"link set lo up\nlink set eth0 up\naddress add {self.address}/24 dev eth0\n"
-        output("nsenter", f"--net=/run/netns/{name}", "ip", "-batch", "-", input=steps)
-
     def _run_container(self, mounts: dict[str, BindMount]) -> None:
         assert self._container["securityContext"]["readOnlyRootFilesystem"]
         user = self._pod["spec"]["securityContext"]["runAsUser"]
-        sandbox = Sandbox(self._folder, ContainerSpec(self._container["args"], self._variables(), mounts, user, f"/run/netns/{self._network}"))
+        sandbox = Sandbox(self._folder, ContainerSpec(self._container["args"], self._variables(), mounts, user, self._link.namespace))
         try:
             (self._folder / "exec.json").write_text(json.dumps(sandbox.entrance()))
             self._probe(sandbox)
@@ -257,7 +231,7 @@ class RunningPod:
     def _mounts(self) -> dict[str, BindMount]:
         folders = {volume["name"]: self._volume(volume) for volume in self._pod["spec"]["volumes"]}
         mounts = {mount["mountPath"]: BindMount(folders[mount["name"]], mount.get("readOnly", False)) for mount in self._container["volumeMounts"]}
-        return mounts | {"/etc/hosts": BindMount(self._kubelets.hosts_file, is_read_only=True)}
+        return mounts | self._kubelets.network.mounts
 
     def _volume(self, volume: Resource) -> Path:
         if claim := volume.get("persistentVolumeClaim"):

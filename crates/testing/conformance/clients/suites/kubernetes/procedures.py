@@ -8,13 +8,15 @@ from pathlib import Path
 from typing import Any
 
 from harness.deploy_harness import BINARY, ROOT
+from harness.waiting import eventually, expect
 
+from suites.deploy.network import OUTSIDE
+from suites.deploy.reader import BUCKET
 from suites.operate.guides.page import Page
-from suites.operate.operator_model.machine import eventually, expect
 
 from .control_plane import IN_NAMESPACE, ControlPlane
-from .kubelet import OUTSIDE, Kubelets
-from .reader import BUCKET, Application, Reader
+from .kubelet import Kubelets
+from .reader import HelmReader, ServiceApplication
 
 GUIDE = "start/kubernetes.md"
 REFERENCE = "reference/chart.md"
@@ -55,24 +57,19 @@ class Procedures(unittest.TestCase):
         self.plane.start()
         self.kubelets = Kubelets(self.plane)
         self.kubelets.start()
-        self.reader = Reader(self.kubelets)
+        self.reader = HelmReader(self.kubelets)
 
     def tearDown(self) -> None:
         print(self.kubelets.logs())
         self.assertEqual(self.kubelets.faults, [])
         self.assertEqual([path.name for path in self.reader.checkout.iterdir()], ["deploy"], "a command left a file in the checkout")
 
-    def install(self, values: dict[str, Any], has_tables: bool = True) -> Application:
+    def install(self, values: dict[str, Any], has_tables: bool = True) -> ServiceApplication:
         self.reader.choose(values)
         self.reader.follow(GUIDE, "Install", 1, 2)
-        application = Application(self.kubelets, has_tables)
+        application = ServiceApplication(self.kubelets, has_tables)
         application.write("first")
         return application
-
-    def refused(self, command: str, reason: str) -> None:
-        done = self.reader.attempt(command)
-        self.assertNotEqual(done.returncode, 0, command)
-        self.assertIn(reason, done.stderr)
 
     def pods(self) -> dict[str, str]:
         """The unique id of each pod, by its name."""
@@ -91,7 +88,7 @@ class Procedures(unittest.TestCase):
     def node_of(self, pod: str) -> str:
         return json.loads((self.kubelets.volume_of(f"data-{pod}") / "meta/node.json").read_text())["node"]
 
-    def finish_restore(self, application: Application) -> None:
+    def finish_restore(self, application: ServiceApplication) -> None:
         """Follows the steps that a restore and a recovery share. Clients stay out until the fifth, which restarts no server."""
         self.assertEqual(application.serving_pods(), {})
         self.reader.follow(GUIDE, RESTORE, 3, 4)
@@ -104,17 +101,14 @@ class Procedures(unittest.TestCase):
         application.write("afterwards")
         application.verify()
 
-    def back_up_and_go_on(self, application: Application) -> None:
+    def back_up_and_go_on(self, application: ServiceApplication) -> None:
         """Makes changes after the backup. The application then expects the state of the backup."""
         self.reader.follow(GUIDE, "Back up")
         for file in ("undercroft.backup", "undercroft-keyring.json"):
             self.assertEqual((self.reader.home / file).stat().st_mode & 0o777, 0o600)
-        objects = dict(application.objects)
-        items = set(application.items)
-        application.delete("first/large")
-        application.write("later")
-        application.objects = objects
-        application.items = items
+        with application.to_be_undone():
+            application.delete("first/large")
+            application.write("later")
 
     def replicate_to_a_second_site(self) -> None:
         site = self.plane.folder / "second-site"
@@ -136,9 +130,9 @@ class Procedures(unittest.TestCase):
 
     def test_restore_with_more_drives_and_gateways(self) -> None:
         application = self.install({})
-        self.refused("kubectl exec undercroft-0 -- sh -c true", "No such file")
-        self.refused(f"{IN_FIRST_POD} key save /keyring.json", "Read-only file system")
-        self.refused(f"{UPGRADE} --set drives.count=2", 'follow "Add drives"')
+        self.reader.refused("kubectl exec undercroft-0 -- sh -c true", "No such file")
+        self.reader.refused(f"{IN_FIRST_POD} key save /keyring.json", "Read-only file system")
+        self.reader.refused(f"{UPGRADE} --set drives.count=2", 'follow "Add drives"')
         self.reader.follow(GUIDE, "Add drives")
         self.until_drives(2, 2, 2, 2)
         servers = self.pods()
@@ -149,7 +143,7 @@ class Procedures(unittest.TestCase):
 
         self.back_up_and_go_on(application)
         self.reader.follow(GUIDE, RESTORE, 1)
-        self.refused("head -c 1000 ~/undercroft.backup | kubectl exec -i undercroft-0 -- undercroft meta restore - --yes", "nothing was changed")
+        self.reader.refused("head -c 1000 ~/undercroft.backup | kubectl exec -i undercroft-0 -- undercroft meta restore - --yes", "nothing was changed")
         self.reader.follow(GUIDE, RESTORE, 2)
         # A pod that is evicted between two steps returns without its server, and with the restore on its volumes.
         evicted = self.pods()["undercroft-0"]
@@ -183,7 +177,7 @@ class Procedures(unittest.TestCase):
         self.reader.follow(GUIDE, RECOVER, 1)
 
         # The reader overlooks a failure, and starts the servers.
-        self.refused("kubectl exec -i undercroft-0 -- undercroft recover - --yes < ~/undercroft.backup", "keyring")
+        self.reader.refused("kubectl exec -i undercroft-0 -- undercroft recover - --yes < ~/undercroft.backup", "keyring")
         self.reader.enter(f"{UPGRADE} --set maintenance=closed; kubectl delete pods -l app.kubernetes.io/instance=undercroft --wait=false")
         eventually(lambda: expect("--join-only forbids a new cluster" in self.kubelets.logs(), "no pod has refused to start"))
 
@@ -219,11 +213,11 @@ class Procedures(unittest.TestCase):
 
         self.reader.follow(GUIDE, "Add pods")
         self.until_drives(1, 1, 1, 1, 1)
-        self.refused(f"{UPGRADE} --set replicas=4", "lower replicas from 5 to 4")
+        self.reader.refused(f"{UPGRADE} --set replicas=4", "lower replicas from 5 to 4")
         application.write("second")
 
         self.reader.follow(GUIDE, "Uninstall")
-        self.refused("helm install undercroft deploy/helm/undercroft --set existingSecret=undercroft", "data-undercroft-4 belongs to a pod beyond replicas=4")
+        self.reader.refused("helm install undercroft deploy/helm/undercroft --set existingSecret=undercroft", "data-undercroft-4 belongs to a pod beyond replicas=4")
         self.reader.enter("helm install undercroft deploy/helm/undercroft --set existingSecret=undercroft,replicas=5 --wait")
         application.verify()
 

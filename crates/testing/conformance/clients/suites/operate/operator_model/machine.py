@@ -6,41 +6,18 @@ import os
 import re
 import socket
 import subprocess
-import time
-from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
+
+from harness.waiting import PATIENCE_S, eventually, expect
+from harness.waiting import NotYet as NotYet
 
 BINARY = os.environ["UC_BINARY"]
 # The last release. Without it, this program plays that part by keeping to format 2.
 FORMER_BINARY = os.environ.get("UC_FORMER_BINARY", BINARY)
-PATIENCE_S = float(os.environ.get("UC_PATIENCE_S", 180))
 # A stopped machine must find its port free again, so each run has a loopback address of its own.
 ADDRESS = socket.inet_ntoa((0x7F40_0000 + os.getpid()).to_bytes(4))
 _ports = itertools.count(2000)
-
-T = TypeVar("T")
-
-
-class NotYet(Exception):
-    """A condition that `eventually` waits for does not hold."""
-
-
-def expect(holds: object, otherwise: object) -> None:
-    if not holds:
-        raise NotYet(otherwise)
-
-
-def eventually(attempt: Callable[[], T]) -> T:
-    began = time.monotonic()
-    while True:
-        try:
-            return attempt()
-        except NotYet as reason:
-            waited = time.monotonic() - began
-            if waited > PATIENCE_S:
-                raise AssertionError(f"after {waited:.0f} s: {reason}") from None
-            time.sleep(min(0.05 + waited / 5, 1))
 
 
 def free_url() -> str:

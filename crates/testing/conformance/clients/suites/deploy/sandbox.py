@@ -10,11 +10,11 @@ from pathlib import Path
 from typing import Any
 
 from harness.deploy_harness import BINARY, IMAGE_ENV, output
-
-from suites.operate.operator_model.machine import eventually, expect
+from harness.waiting import eventually, expect
 
 PROGRAM = "/usr/bin/undercroft"
 IMAGE_VARIABLES = IMAGE_ENV | {"PATH": "/usr/bin", "XDG_RUNTIME_DIR": "/tmp"}
+PIPES: dict[str, Any] = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
 
 
 @dataclass
@@ -59,20 +59,21 @@ def start_script(root: Path, spec: ContainerSpec) -> str:
 
 
 class Sandbox:
-    """One run of a container. Its output goes to `log` in `folder`."""
+    """One run of a container. Its output goes to `log` in `folder`, unless it is attached and has pipes."""
 
-    def __init__(self, folder: Path, spec: ContainerSpec) -> None:
+    def __init__(self, folder: Path, spec: ContainerSpec, is_attached: bool = False) -> None:
         self._variables = IMAGE_VARIABLES | spec.variables
         namespaces = ["nsenter", f"--net={spec.network}", "unshare", "--mount", "--pid", "--fork", "--kill-child"]
         with open(folder / "log", "ab") as log:
             command = [*namespaces, "sh", "-ec", start_script(folder / "root", spec)]
-            self._child = subprocess.Popen(command, env=self._variables, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            streams = PIPES if is_attached else {"stdin": subprocess.DEVNULL, "stdout": log, "stderr": log}
+            self.child = subprocess.Popen(command, env=self._variables, **streams)
         eventually(lambda: expect(self._server() or not self.is_running(), "the server has not started"))
         self._pid = self._server()
 
     def _server(self) -> int | None:
         try:
-            pid = int(Path(f"/proc/{self._child.pid}/task/{self._child.pid}/children").read_text())
+            pid = int(Path(f"/proc/{self.child.pid}/task/{self.child.pid}/children").read_text())
             return pid if Path(f"/proc/{pid}/comm").read_text() == "undercroft\n" else None
         except (OSError, ValueError):
             return None
@@ -82,8 +83,12 @@ class Sandbox:
         parts = ["--user", "--mount", "--net", "--pid", "--root", "--wd", "--preserve-credentials"]
         return {"launcher": ["/usr/bin/nsenter", f"--target={self._pid}", *parts], "variables": self._variables}
 
+    def execute(self, command: list[str]) -> subprocess.Popen[bytes]:
+        """Starts a command in the container, with pipes."""
+        return subprocess.Popen([*self.entrance()["launcher"], *command], env=self._variables, **PIPES)
+
     def is_running(self) -> bool:
-        return self._child.poll() is None
+        return self.child.poll() is None
 
     def terminate(self, grace_s: float) -> bool:
         """Sends SIGTERM, and returns whether the server has ended in time."""
@@ -93,11 +98,11 @@ class Sandbox:
         except ProcessLookupError:
             return True
         try:
-            self._child.wait(grace_s)
+            self.child.wait(grace_s)
         except subprocess.TimeoutExpired:
             return False
         return True
 
     def kill(self) -> None:
-        self._child.kill()
-        self._child.wait()
+        self.child.kill()
+        self.child.wait()
