@@ -17,7 +17,6 @@ x-node: &node
   image: ${UNDERCROFT_IMAGE:-undercroft:0.5.0}
   command: [serve]
   init: true
-  # Each node has a volume for /tmp, where a restore decrypts its backup.
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
@@ -36,7 +35,7 @@ services:
       UNDERCROFT_S3_URL: http://127.0.0.1:9010
       UNDERCROFT_TABLES_URL: http://127.0.0.1:8010
     ports: ["127.0.0.1:9010:9000", "127.0.0.1:8010:8000", "127.0.0.1:9011:9001", "127.0.0.1:9012:9002"]
-    volumes: ["node1:/data", /tmp]
+    volumes: ["node1:/data"]
   node2:
     <<: *node
     environment:
@@ -45,7 +44,7 @@ services:
       UNDERCROFT_S3_URL: http://127.0.0.1:9020
       UNDERCROFT_TABLES_URL: http://127.0.0.1:8020
     ports: ["127.0.0.1:9020:9000", "127.0.0.1:8020:8000", "127.0.0.1:9021:9001", "127.0.0.1:9022:9002"]
-    volumes: ["node2:/data", /tmp]
+    volumes: ["node2:/data"]
   node3:
     <<: *node
     environment:
@@ -54,7 +53,7 @@ services:
       UNDERCROFT_S3_URL: http://127.0.0.1:9030
       UNDERCROFT_TABLES_URL: http://127.0.0.1:8030
     ports: ["127.0.0.1:9030:9000", "127.0.0.1:8030:8000", "127.0.0.1:9031:9001", "127.0.0.1:9032:9002"]
-    volumes: ["node3:/data", /tmp]
+    volumes: ["node3:/data"]
   node4:
     <<: *node
     environment:
@@ -63,7 +62,7 @@ services:
       UNDERCROFT_S3_URL: http://127.0.0.1:9040
       UNDERCROFT_TABLES_URL: http://127.0.0.1:8040
     ports: ["127.0.0.1:9040:9000", "127.0.0.1:8040:8000", "127.0.0.1:9041:9001", "127.0.0.1:9042:9002"]
-    volumes: ["node4:/data", /tmp]
+    volumes: ["node4:/data"]
 
 volumes:
   node1:

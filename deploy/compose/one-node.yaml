@@ -17,8 +17,7 @@ services:
       - 127.0.0.1:8000:8000 # tables
       - 127.0.0.1:9001:9001 # health and metrics, without credentials
       - 127.0.0.1:9002:9002 # the console
-    # A restore decrypts its backup into /tmp.
-    volumes: ["data:/data", /tmp]
+    volumes: ["data:/data"]
     init: true
     read_only: true
     cap_drop: [ALL]

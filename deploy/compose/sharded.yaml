@@ -15,7 +15,6 @@ x-node: &node
   image: ${UNDERCROFT_IMAGE:-undercroft:0.5.0}
   command: [serve]
   init: true
-  # Each node has a volume for /tmp, where a restore decrypts its backup.
   read_only: true
   cap_drop: [ALL]
   stop_grace_period: 40s
@@ -57,7 +56,7 @@ services:
       - { target: 9000, published: 9010, mode: host }
       - { target: 8000, published: 8010, mode: host }
       - { target: 9002, published: 9012, mode: host }
-    volumes: ["node1:/data", /tmp]
+    volumes: ["node1:/data"]
   node2:
     <<: *node
     deploy: *machine2
@@ -68,7 +67,7 @@ services:
       - { target: 9000, published: 9020, mode: host }
       - { target: 8000, published: 8020, mode: host }
       - { target: 9002, published: 9022, mode: host }
-    volumes: ["node2:/data", /tmp]
+    volumes: ["node2:/data"]
   node3:
     <<: *node
     deploy: *machine3
@@ -79,7 +78,7 @@ services:
       - { target: 9000, published: 9030, mode: host }
       - { target: 8000, published: 8030, mode: host }
       - { target: 9002, published: 9032, mode: host }
-    volumes: ["node3:/data", /tmp]
+    volumes: ["node3:/data"]
 
   config1: { <<: *mongo, deploy: *machine1, command: [mongod, --replSet=config, --configsvr, --dbpath=/data/db, --wiredTigerCacheSizeGB=1], volumes: ["config1:/data/db"] }
   config2: { <<: *mongo, deploy: *machine2, command: [mongod, --replSet=config, --configsvr, --dbpath=/data/db, --wiredTigerCacheSizeGB=1], volumes: ["config2:/data/db"] }

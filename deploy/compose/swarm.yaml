@@ -21,7 +21,6 @@ x-server: &server
     - { source: undercroft-secret-access-key, uid: "65532", mode: 0400 }
     - { source: undercroft-join-secret, uid: "65532", mode: 0400 }
   init: true
-  # Each node has a volume for /tmp, where a restore decrypts its backup.
   read_only: true
   cap_drop: [ALL]
   stop_grace_period: 40s
@@ -43,7 +42,7 @@ services:
       <<: *environment
       UNDERCROFT_DATA: /data
       UNDERCROFT_NODE_URL: grpc://node1:7400
-    volumes: ["node1:/data", /tmp]
+    volumes: ["node1:/data"]
     deploy:
       <<: *node-deploy
       placement: { constraints: [node.labels.undercroft1 == true] }
@@ -53,7 +52,7 @@ services:
       <<: *environment
       UNDERCROFT_DATA: /data
       UNDERCROFT_NODE_URL: grpc://node2:7400
-    volumes: ["node2:/data", /tmp]
+    volumes: ["node2:/data"]
     deploy:
       <<: *node-deploy
       placement: { constraints: [node.labels.undercroft2 == true] }
@@ -63,7 +62,7 @@ services:
       <<: *environment
       UNDERCROFT_DATA: /data
       UNDERCROFT_NODE_URL: grpc://node3:7400
-    volumes: ["node3:/data", /tmp]
+    volumes: ["node3:/data"]
     deploy:
       <<: *node-deploy
       placement: { constraints: [node.labels.undercroft3 == true] }

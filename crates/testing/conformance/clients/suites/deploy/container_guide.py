@@ -67,7 +67,7 @@ FILES = [
 
 
 class ComposeReader(Reader):
-    """Chooses a file, an image and the project's name. It changes nothing else in a printed command."""
+    """Chooses a file, an image and the project's name. Otherwise it changes a command only as the guide says."""
 
     def __init__(self, folder: Path, environment: dict[str, str], file: ComposeFile, image: str) -> None:
         self.project = f"guide-{secrets.token_hex(4)}"
@@ -85,8 +85,7 @@ class ComposeReader(Reader):
         if self.file.is_cluster():
             return command
         # The section "One machine" asks for these two changes.
-        command = re.sub(r"^.* node ok-to-stop && ", "", command)
-        return command.replace("node1", self.file.first())
+        return "true" if "node ok-to-stop" in command else command.replace("node1", self.file.first())
 
     def settings(self) -> dict[str, str]:
         return dict(line.split("=", 1) for line in (self.folder / ".env").read_text().splitlines())
@@ -143,7 +142,8 @@ class GuideRun:
             self.recover(application)
             self.check_files()
         except BaseException:
-            print(self.reader.attempt("docker compose ps --all; docker compose logs --tail 60").stdout, flush=True)
+            for command in ("docker compose ps --all", "docker compose logs --tail 60", f"docker logs --tail 60 {self.site}"):
+                print(self.reader.attempt(f"{command} 2>&1").stdout, flush=True)
             raise
         finally:
             self.clean_up()
@@ -216,7 +216,7 @@ class GuideRun:
     def replicate_to_a_second_site(self) -> None:
         variables = {"ACCESS_KEY_ID": SITE_KEY.key_id, "SECRET_ACCESS_KEY": SITE_KEY.secret, "KEEP_FREE": "0%"}
         flags = " ".join(f"--env UNDERCROFT_{name}={value}" for name, value in variables.items())
-        container = f"--name {self.site} --network {self.network} --read-only --volume /data --volume /tmp"
+        container = f"--name {self.site} --network {self.network} --read-only"
         self.reader.enter(f"docker run --detach {container} {flags} {self.next_image} server /data")
         self.until_it_succeeds(f"docker exec {self.site} undercroft health")
         target = f"--to http://{self.site}:9000/{BUCKET} --key-file -"

@@ -117,6 +117,9 @@ class EngineContainer:
             kind = "bind" if source.startswith("/") else "volume"
             wanted.append({"Type": kind, "Source": source, "Target": target, "ReadOnly": "ro" in ",".join(options).split(",")})
         wanted += [{"Type": "tmpfs", "Target": target} for target in self.host_config.get("Tmpfs") or []]
+        # The image declares /data, which becomes an anonymous volume unless something else covers it.
+        anonymous = {"/data", *(self.config.get("Volumes") or [])} - {mount["Target"] for mount in wanted}
+        wanted += [{"Type": "volume", "Target": target} for target in anonymous]
         mounts = []
         for mount in wanted:
             point = {"Type": mount["Type"], "Source": mount.get("Source", ""), "Destination": mount["Target"], "RW": not mount.get("ReadOnly")}
