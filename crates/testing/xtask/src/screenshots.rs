@@ -19,9 +19,6 @@ pub(crate) struct ScreenshotArgs {
     /// The server to photograph. [default: built in the quick profile]
     #[arg(long)]
     binary: Option<PathBuf>,
-    /// Seconds of requests before the pictures. The cluster's charts span ten minutes.
-    #[arg(long, default_value_t = 620)]
-    seconds: u32,
 }
 
 /// Builds the server, and runs the script that starts, fills and photographs a cluster.
@@ -36,7 +33,7 @@ pub(crate) fn run(root: &Path, args: &ScreenshotArgs) -> anyhow::Result<()> {
     };
     let mut python = Command::new(root.join(".venv/bin/python"));
     python.arg("-B").args([root.join(SCRIPT), binary, root.join(PICTURES)]);
-    python.arg(args.seconds.to_string()).env("PYTHONPATH", root.join(CLIENTS));
+    python.env("PYTHONPATH", root.join(CLIENTS));
     ensure!(python.status().context("Python does not start")?.success(), "{SCRIPT} failed");
     Ok(())
 }

@@ -1,4 +1,4 @@
-"""Starts a server with the sample data, and photographs it for the README: `screenshots.py SERVER DIRECTORY SECONDS`."""
+"""Starts a server with the sample data, and photographs it for the README: `screenshots.py SERVER DIRECTORY`."""
 
 import contextlib
 import os
@@ -57,19 +57,18 @@ def server(program: Path) -> Iterator[None]:
             process.terminate()
 
 
-def photograph(directory: Path, seconds: float) -> None:
+def photograph(directory: Path) -> None:
     # These modules read the server's addresses when they are imported.
     from suites.console import samples
     from harness.console.chromium import WHOLE_BROWSER, Tab, launch
     from harness.console.harness import ROOT, link
 
     samples.fill()
-    samples.make_traffic(seconds)
     with launch(WHOLE_BROWSER) as browser:
         tab = Tab(browser)
         tab.sign_in(ROOT)
         for name, path, height in [
-            ("cluster", "/cluster", 850),
+            ("table", "/tables/orders", 740),
             ("objects", link("/buckets/photos", prefix=samples.FOLDER), 740),
         ]:
             assert tab.go(path) == 200, path
@@ -82,4 +81,4 @@ def photograph(directory: Path, seconds: float) -> None:
 
 if __name__ == "__main__":
     with server(Path(sys.argv[1]).resolve()):
-        photograph(Path(sys.argv[2]), float(sys.argv[3]))
+        photograph(Path(sys.argv[2]))
