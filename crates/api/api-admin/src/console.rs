@@ -57,8 +57,15 @@ impl ConsolePlace {
 }
 
 impl ConsoleAddress {
+    /// Whether a visitor from another machine, whose request has reached the listener at `reached`, may find no console.
+    pub(crate) fn is_private(&self, reached: SocketAddr) -> bool {
+        let is_on_loopback =
+            matches!(self, Self::Listener { address, .. } if address.ip().is_loopback());
+        is_on_loopback || self.is_apart_from(reached)
+    }
+
     /// Whether the console listens only on another address of this machine than the listener at `reached`.
-    pub(crate) fn is_apart_from(&self, reached: SocketAddr) -> bool {
+    fn is_apart_from(&self, reached: SocketAddr) -> bool {
         matches!(self, Self::Listener { address, .. } if !address.ip().is_unspecified() && address.ip() != reached.ip())
     }
 

@@ -28,7 +28,7 @@ pub struct SignpostFace {
 impl SignpostFace {
     fn page(&self, head: &Parts, is_local: bool) -> String {
         // A console on a private address is of no use to a remote visitor, who must not learn that address.
-        let console = self.console.as_ref().filter(|it| is_local || !it.is_apart_from(self.s3));
+        let console = self.console.as_ref().filter(|it| is_local || !it.is_private(self.s3));
         let way = match console.and_then(|it| it.location(head, self.s3)) {
             Some(url) => {
                 let url = EscapeStyle::Entities.escape(&url);
@@ -127,5 +127,8 @@ mod tests {
             face("127.0.0.1:9002").page(&head, true).contains(r#"href="http://127.0.0.1:9002/""#)
         );
         assert!(!face("127.0.0.1:9002").page(&head, false).contains("9002"));
+        let behind_proxy =
+            SignpostFace { s3: SocketAddr::from(([127, 0, 0, 1], 9000)), ..face("127.0.0.1:9002") };
+        assert!(!behind_proxy.page(&head, false).contains("9002"));
     }
 }

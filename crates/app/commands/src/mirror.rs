@@ -101,7 +101,7 @@ pub struct MirrorArgs {
     /// PEM file with additional CAs.
     #[arg(long, value_name = "FILE", env = "AWS_CA_BUNDLE")]
     ca_file: Option<PathBuf>,
-    /// Print the report as JSON, with all names.
+    /// Print the report as JSON, with up to 100,000 names for each cause.
     #[arg(long)]
     json: bool,
 }

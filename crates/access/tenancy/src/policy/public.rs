@@ -25,7 +25,10 @@ const IDENTIFYING_KEYS: [&str; 14] = [
 
 pub(super) fn is_public(statement: &PolicyStatement) -> bool {
     let mut principals = statement.principals.iter().flat_map(|list| &list.items);
+    // A statement of a queue's policy may name no resource, and then grants nothing.
+    let names_resource = statement.resources.is_negated || !statement.resources.items.is_empty();
     statement.is_allow
+        && names_resource
         && principals.any(|principal| matches!(principal, PolicyPrincipal::Everyone))
         && !statement.conditions.iter().any(identifies_callers)
 }

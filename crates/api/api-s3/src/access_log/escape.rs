@@ -5,8 +5,8 @@ use types::percent;
 /// The longest field, after escaping.
 const FIELD_MAX_BYTES: usize = 4096;
 /// A parameter whose name contains one of these carries a credential or a key.
-const SECRET_NAMES: [&str; 5] =
-    ["signature", "security-token", "customer-key", "identitytoken", "password"];
+const SECRET_NAMES: [&str; 6] =
+    ["signature", "security-token", "access_token", "customer-key", "identitytoken", "password"];
 
 /// A field without quotes; `-` when it is empty.
 pub(super) fn bare(text: &[u8]) -> String {
@@ -59,6 +59,11 @@ mod tests {
         assert_eq!([bare(b"[a b]"), bare(b""), quoted(b"")], ["%5Ba%20b%5D", "-", "\"-\""]);
         assert_eq!(bare(&[b'a'; 9000]).len(), FIELD_MAX_BYTES);
         assert_eq!(bare(&[0xff; 9000]), "%FF".repeat(FIELD_MAX_BYTES / 3));
+    }
+
+    #[test]
+    fn a_bearer_token_in_the_query_is_hidden() {
+        assert_eq!(without_secrets("/b/k?access_token=ID.secret"), "/b/k?access_token=XXXX");
     }
 
     #[test]

@@ -8,8 +8,9 @@ use tenancy::{Credentials, Secret, TokenScope};
 
 use crate::error::{ApiError, ApiResult, Code};
 
-const EXPOSED: &str = "A bearer token needs HTTPS, or a direct connection from this machine. Others may have read this \
-    one, so replace its key. Behind a proxy that ends TLS, the server needs --trusted-proxy.";
+const EXPOSED: &str = "A bearer token needs HTTPS, or a direct connection from a loopback address that is not in \
+    --trusted-proxy. A proxy that ends TLS must be in that setting. If this token has crossed a network without TLS, \
+    replace its key.";
 const UNKNOWN: &str = "This bearer token belongs to no enabled access key. `undercroft key create` and the console \
     show the token of a new key; a secret access key is no token.";
 const FOR_DOCUMENTS: &str = "Undercroft 0.4 or earlier issued this bearer token for the documents API, and S3 does not \

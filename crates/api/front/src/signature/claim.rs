@@ -67,7 +67,10 @@ impl Claim {
         let text = only_header(headers, "authorization")?.ok_or(SignatureError::Missing)?;
         let (scheme, fields) = text.split_once(' ').unwrap_or((text, ""));
         if scheme != ALGORITHM {
-            return Err(SignatureError::UnsupportedScheme(scheme.to_owned()));
+            // Errors repeat the scheme. A word that stands alone may be a token instead.
+            let is_scheme = !fields.is_empty() || scheme.starts_with("AWS");
+            let shown = if is_scheme { scheme } else { "" };
+            return Err(SignatureError::UnsupportedScheme(shown.to_owned()));
         }
         let fields = parse_fields(fields, service)?;
         let date: Option<Cow<'_, str>> = match only_header(headers, "x-amz-date")? {

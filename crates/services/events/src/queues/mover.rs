@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use kv::{Batch, Guard, KvError, control};
 use runtime::{Gauge, Progress, Worker};
-use tenancy::action::events::{DeleteMessage, ReceiveMessage, SendMessage, StartMessageMoveTask};
+use tenancy::action::events::{DeleteMessage, ReceiveMessage, SendMessage};
 use tenancy::action::{Action, Unconditional};
 use tenancy::{ActingAuthor, Gate, QueueAddress, QueueRef, Refusal};
 use types::{QueueName, Revision};
@@ -165,7 +165,6 @@ impl QueueMover {
         let now = self.events.feeds.runtime.clock.now();
         let author = task.author.as_ref().ok_or(MoveStop::Failed(MoveFailure::Denied))?;
         let author = author.acting_at(now);
-        self.open::<StartMessageMoveTask>(&author, address).await?;
         self.open::<ReceiveMessage>(&author, address).await?;
         let source = self.open::<DeleteMessage>(&author, address).await?;
         if source.id != source_id {

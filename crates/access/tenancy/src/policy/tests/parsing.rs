@@ -118,5 +118,8 @@ fn only_fixed_callers_or_networks_make_a_policy_private() {
         );
     }
     assert!(!bucket_policy("Deny", json!({ "Principal": "*" })).policy.is_public());
+    let for_no_queue =
+        json!([{ "Effect": "Allow", "Principal": "*", "Action": "sqs:SendMessage" }]);
+    assert!(!parse(&for_no_queue, PolicyKind::Queue).expect("is stored").is_public());
     assert!(!bucket_policy("Allow", json!({ "Principal": { "AWS": OTHER } })).policy.is_public());
 }

@@ -95,6 +95,7 @@ fn a_malformed_header_is_refused() {
     let read = |text: &str| refusal(unsigned_example().header("authorization", text));
     assert_eq!(refusal(unsigned_example()), SignatureError::Missing);
     assert_eq!(read(""), SignatureError::UnsupportedScheme(String::new()));
+    assert_eq!(read("KEY.a-token"), SignatureError::UnsupportedScheme(String::new()));
     assert_eq!(read("AWS AKIDEXAMPLE:x"), SignatureError::UnsupportedScheme("AWS".to_owned()));
     let twice = example().header("authorization", "x");
     assert_eq!(refusal(twice), SignatureError::InvalidHeader("authorization"));
