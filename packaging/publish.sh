@@ -29,12 +29,16 @@ check_tag() {
 
 # Gathers the files of both processors in $work/files. The OCI archives go only to the registry.
 gather_files() {
-    local processor
+    local processor file
     mkdir "$work/files"
     for processor in "${processors[@]}"; do
         (cd "$artefacts/$processor" && sha256sum --check --quiet SHA256SUMS) ||
             fail "the files for $processor are missing or damaged; nothing was published"
         cp "$artefacts/$processor"/*.{tar.gz,deb,rpm,docker.tar} "$work/files"
+    done
+    # The packages of a pre-release have a tilde in their names. The forge would replace it, unknown to SHA256SUMS.
+    for file in "$work"/files/*~*; do
+        [[ ! -e $file ]] || mv "$file" "${file%/*}/$(basename "$file" | tr '~' .)"
     done
 }
 

@@ -43,21 +43,22 @@ impl OpenedDevices {
 
     /// Records the `name` of the device under a drive that has just opened; `None` if it is unknown. Blocks.
     pub(crate) fn record(&self, disk: &dyn Disk, drive: DriveId, name: Option<String>) {
-        let Some(name) = name else {
-            self.0.lock().unwrap_or_else(PoisonError::into_inner).drives.remove(&drive);
-            return;
-        };
         let boot_id = read(disk, Path::new(BOOT_ID)).unwrap_or_default();
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         known.host = Some(boot_id.trim().to_owned()).filter(|id| !id.is_empty());
-        known.drives.insert(drive, DriveDevice { is_physical: is_physical(&name), name });
+        match name {
+            Some(name) => {
+                known.drives.insert(drive, DriveDevice { is_physical: is_physical(&name), name })
+            }
+            None => known.drives.remove(&drive),
+        };
     }
 }
 
 /// `disk_of` gives a number or a path if it finds no block device, as for NFS, tmpfs and overlays. It stops at a loop
 /// device, and at a volume that spans several disks.
 fn is_physical(name: &str) -> bool {
-    let is_virtual = name.starts_with("loop") || name.starts_with("dm-");
+    let is_virtual = ["loop", "dm-", "ram", "zram"].iter().any(|kind| name.starts_with(kind));
     name.starts_with("pool ") || !(is_virtual || name.contains([':', '/']))
 }
 
@@ -72,7 +73,7 @@ mod tests {
         for name in ["sda", "nvme0n1", "md0", "pool tank"] {
             assert!(is_physical(name), "{name}");
         }
-        for name in ["0:53", "/dev/mapper/a", "loop3", "dm-2"] {
+        for name in ["0:53", "/dev/mapper/a", "loop3", "dm-2", "zram0"] {
             assert!(!is_physical(name), "{name}");
         }
     }

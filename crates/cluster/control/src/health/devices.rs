@@ -10,7 +10,7 @@ use net::DriveState;
 use placement::Tolerance;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use types::{DriveId, NodeId};
+use types::DriveId;
 
 use super::outlook::{Loss, Need, Outlook};
 use super::report::Report;
@@ -44,8 +44,8 @@ pub struct DeviceAssessment {
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum HostId<'a> {
     Boot(&'a str),
-    /// A machine that names no kernel counts as a host of its own. `None` is a server without peers.
-    Machine(Option<NodeId>),
+    /// The machines that name no kernel, such as those of release 0.4. Each may run on any host.
+    Unknown,
 }
 
 /// The drives of one host that are present.
@@ -57,6 +57,10 @@ struct HostDrives<'a> {
 }
 
 impl HostDrives<'_> {
+    fn all(&self) -> BTreeSet<DriveId> {
+        self.by_device.values().flatten().chain(&self.untraced).copied().collect()
+    }
+
     /// The largest sets of drives that one device could take with it.
     fn worst_cases(&self) -> BTreeSet<BTreeSet<DriveId>> {
         let with_device = self.by_device.values().map(|drives| drives | &self.untraced);
@@ -108,11 +112,9 @@ impl Report {
     fn drives_by_host(&self) -> Vec<HostDrives<'_>> {
         let mut hosts: BTreeMap<HostId<'_>, HostDrives<'_>> = BTreeMap::new();
         for node in &self.nodes {
-            // The nodes of `dev` are folders of one machine.
-            let machine = self.machines.is_some().then_some(node.id);
             let known: Option<&MachineDevices> = self.devices.get(&node.id);
             let boot_id = known.and_then(|known| known.host.as_deref());
-            let host = hosts.entry(boot_id.map_or(HostId::Machine(machine), HostId::Boot));
+            let host = hosts.entry(boot_id.map_or(HostId::Unknown, HostId::Boot));
             let host = host.or_default();
             for drive in node.drives.iter().filter(|drive| drive.state != DriveState::Away) {
                 let device = known.and_then(|known| known.drives.get(&drive.id));
@@ -122,6 +124,12 @@ impl Report {
                 if !device.is_some_and(|device| device.is_physical) {
                     host.untraced.insert(drive.id);
                 }
+            }
+        }
+        let homeless = hosts.get(&HostId::Unknown).map(HostDrives::all).unwrap_or_default();
+        for (id, host) in &mut hosts {
+            if *id != HostId::Unknown {
+                host.untraced.extend(&homeless);
             }
         }
         hosts.into_values().collect()
@@ -210,7 +218,8 @@ mod tests {
         };
         assert_eq!(of(["one", "two", "three"], &["sda", "sda"]), Tolerated);
         assert_eq!(of(["one", "two", "three"], &["0:1", "0:2"]), Tolerated);
-        assert_eq!(of(["?", "?", "?"], &["?", "?"]), Tolerated, "machines of release 0.4");
+        assert_eq!(of(["?", "?", "?"], &["?", "?"]), Unknown, "machines of release 0.4");
+        assert_eq!(of(["one", "two", "?"], &["sda", "sda"]), Unknown);
         assert_eq!(of(["one", "one", "three"], &["sda", "sda"]), NotTolerated);
     }
 

@@ -56,6 +56,8 @@ struct PlannedStep {
     batch: Batch,
     messages: u64,
     destination: Option<EventQueue>,
+    /// The first message of the run for which the destination has no room.
+    left_from: Option<MessageNumber>,
 }
 
 impl From<EventError> for MoveStop {
@@ -95,7 +97,8 @@ impl QueueMover {
         let mut next_steps = HashMap::new();
         let mut errors = Vec::new();
         for (mut moves, read) in self.events.all_moves().await? {
-            if moves.running().is_none() {
+            // A restore revives tasks that were cancelled since, and the rights of authors who have lost them.
+            if moves.running().is_none() || self.events.awaits_reconcile().await? {
                 continue;
             }
             let queue = moves.queue;
@@ -186,7 +189,7 @@ impl QueueMover {
             }
         }
         task.moved += step.messages;
-        match rest.filter(|next| next.revision <= task.last_revision) {
+        match step.left_from.or(rest).filter(|next| next.revision <= task.last_revision) {
             Some(next) => task.next = next,
             None => task.finish(),
         }
@@ -207,31 +210,34 @@ impl QueueMover {
         let key = events.key_of(&destination, source.senders).await?;
         let mut departures = QueueEdit::new(source);
         let mut arrivals = QueueEdit::new(&destination);
-        let mut bytes = 0;
+        // The tenant's queues together do not grow, so only the destination's own limits apply.
+        let bytes_max = events.queue_limit().0.try_into().unwrap_or(i64::MAX);
+        let count_key = destination.count_key();
+        let bytes_key = destination.bytes_key();
+        let held = counted(events.feeds.kv.get(&count_key).await?.as_ref());
+        let mut bytes = counted(events.feeds.kv.get(&bytes_key).await?.as_ref());
+        let mut messages = 0;
+        let mut left_from = None;
         for (found, content) in &run.messages {
             let id = message::uuid(entropy.u128());
             let record = events.new_record(id, destination.settings.delay_s);
             let prepared = key.seal(record, content, entropy);
             bytes += u64::from(prepared.message.counted_bytes);
+            if held + messages >= MESSAGES_MAX.unsigned_abs() || bytes > bytes_max.unsigned_abs() {
+                left_from = Some(found.number);
+                break;
+            }
+            messages += 1;
             arrivals.add(&prepared);
             departures.remove(found);
         }
-
-        // The tenant's queues together do not grow, so only the destination's own limits apply.
-        let messages = run.messages.len() as u64;
-        let mut batch = departures.finish_with_arrivals(arrivals);
-        let bytes_max = events.queue_limit().0.try_into().unwrap_or(i64::MAX);
-        for (counter, added, max) in [
-            (destination.count_key(), messages, MESSAGES_MAX),
-            (destination.bytes_key(), bytes, bytes_max),
-        ] {
-            let held = counted(events.feeds.kv.get(&counter).await?.as_ref());
-            if held + added > max.unsigned_abs() {
-                return Err(MoveStop::Failed(MoveFailure::QueueFull));
-            }
-            batch.guard(Guard::AtMost(counter, max));
+        if messages == 0 {
+            return Err(MoveStop::Failed(MoveFailure::QueueFull));
         }
-        Ok(PlannedStep { batch, messages, destination: Some(destination) })
+        let mut batch = departures.finish_with_arrivals(arrivals);
+        batch.guard(Guard::AtMost(count_key, MESSAGES_MAX));
+        batch.guard(Guard::AtMost(bytes_key, bytes_max));
+        Ok(PlannedStep { batch, messages, destination: Some(destination), left_from })
     }
 
     /// The queue at `address`, if the author may still do `A` to it.

@@ -157,6 +157,11 @@ impl Events {
         if new.destination.as_ref() == Some(&source.name) {
             return Err(EventError::invalid("The destination must differ from the source queue."));
         }
+        if self.awaits_reconcile().await? {
+            return Err(EventError::invalid(
+                "Move tasks rest after a restore, until an operator has run `undercroft meta reconcile`.",
+            ));
+        }
         let runtime = &self.feeds.runtime;
         transact(runtime, || async {
             let (mut moves, read) = self.read_moves(source).await?;

@@ -44,6 +44,16 @@ enum ExpiryState {
     HeldAfterRestore,
 }
 
+impl Events {
+    /// Whether the metadata was restored, and no operator has run `meta reconcile` since. A switch that cannot be decoded
+    /// counts as such.
+    pub(super) async fn awaits_reconcile(&self) -> Result<bool, KvError> {
+        let found = self.feeds.kv.get(&hold::switch_key()).await?;
+        let switch = found.map(|found| Switch::decode(&found.value));
+        Ok(!matches!(switch, None | Some(Ok(Switch { orphans: Orphans::On, .. }))))
+    }
+}
+
 impl QueueSweeper {
     /// For the queues of a cluster.
     pub fn new(events: Events) -> Self {
@@ -76,12 +86,10 @@ impl QueueSweeper {
         outcome
     }
 
-    /// A switch that cannot be decoded holds the expiry too.
     async fn expiry_state(&self) -> Result<ExpiryState, KvError> {
-        let found = self.events.feeds.kv.get(&hold::switch_key()).await?;
-        Ok(match found.map(|found| Switch::decode(&found.value)) {
-            None | Some(Ok(Switch { orphans: Orphans::On, .. })) => ExpiryState::Running,
-            Some(_) => ExpiryState::HeldAfterRestore,
+        Ok(match self.events.awaits_reconcile().await? {
+            true => ExpiryState::HeldAfterRestore,
+            false => ExpiryState::Running,
         })
     }
 

@@ -34,7 +34,7 @@ fn explanation(reason: &str) -> &str {
             "The user who started it may not send to a destination, or has lost a right on this queue."
         }
         "AWS.SimpleQueueService.NonExistentQueue" => {
-            "A destination does not exist. Start again, and name another queue."
+            "A destination does not exist. Create it again, with this queue as its dead-letter queue, and start again."
         }
         "CouldNotDetermineMessageSource" => {
             "Some messages were sent straight to this queue, so they have no source. Start again, and name a destination."

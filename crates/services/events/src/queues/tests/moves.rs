@@ -153,6 +153,37 @@ async fn a_message_that_cannot_return_stays_and_fails_the_task_but_blocks_no_oth
 }
 
 #[tokio::test]
+async fn a_task_fills_the_room_that_its_destination_has() {
+    let bed = Bed::new(5).await;
+    let body = "x".repeat(1000);
+    let dead = bed.dead_letters(&[("jobs", body.as_str()); 4]).await;
+    bed.other.set_queue_limit(ByteSize(3500));
+    bed.start(&dead, None, None).await.unwrap();
+    let task = bed.finish(&dead).await;
+    assert_eq!((task.moved, task.failure), (3, Some(MoveFailure::QueueFull)));
+    assert_eq!(bed.contents("dead").await.len(), 1);
+    assert_eq!(bed.faults().await, []);
+}
+
+#[tokio::test]
+async fn after_a_restore_no_task_moves_until_the_operator_has_reconciled() {
+    let bed = Bed::new(5).await;
+    let dead = bed.dead_letters(&[("jobs", "job")]).await;
+    let set_orphans = async |orphans: &str| {
+        let switch = format!(r#"{{"v":1,"orphans":"{orphans}","reason":""}}"#);
+        bed.write(Write::Put(control::COLLECTION.key(&[]).unwrap(), switch.into())).await;
+    };
+    let revived = bed.start(&dead, None, None).await.unwrap();
+    set_orphans("off").await;
+    assert_eq!(bed.finish(&dead).await.moved, 0);
+    bed.one.cancel_move(&dead, &revived).await.unwrap();
+    assert!(bed.start(&dead, None, None).await.is_err());
+    set_orphans("on").await;
+    bed.start(&dead, None, None).await.unwrap();
+    assert_eq!(bed.finish(&dead).await.moved, 1);
+}
+
+#[tokio::test]
 async fn tasks_wait_for_format_5_and_end_with_their_queue() {
     let bed = Bed::new(4).await;
     let dead = bed.dead_letters(&[("jobs", "job")]).await;
