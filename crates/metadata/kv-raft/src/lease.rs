@@ -1,11 +1,12 @@
 //! The leader's lease: the heartbeats that renew it, and the watch that tells health when it has lapsed.
 //!
 //! openraft takes a write only if a majority has answered a message that is younger than the lease. That protects no data,
-//! and no read relies on it: it keeps a leader that is cut off from collecting entries.
+//! and no read relies on it: it keeps a leader that is cut off from collecting entries. A follower refuses other
+//! candidates for as long after each message, and after its own start.
 //!
-//! The library's `heartbeat_interval` is both the pause between heartbeats and the timeout of each, and cannot change while
-//! it runs. So it gets the timeout that the slowest line needs, and [`send_heartbeats`] sets the pace. The time in which
-//! followers miss a leader does not depend on the line.
+//! The library's `heartbeat_interval` is both the pause between heartbeats and the timeout of each, which `network.rs`
+//! enforces, and cannot change while it runs. So it gets the timeout that the slowest line needs, and [`send_heartbeats`] sets
+//! the pace. The time in which followers miss a leader does not depend on the line.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,8 +30,8 @@ pub(super) fn heartbeat_timeout(options: &RaftOptions) -> Duration {
     (options.heartbeat * 4).min(options.election * 4 / 5)
 }
 
-/// The length of the lease, which is also the library's longest election timeout. The library checks its timers five times
-/// per [`heartbeat_timeout`]; the deduction makes up for the delay that this adds to a failover.
+/// The length of the lease, which is also the library's longest election timeout. A follower campaigns when both have
+/// passed; the deduction leaves time for the votes within four times `options.election`.
 pub(super) fn term(options: &RaftOptions) -> Duration {
     options.election * 2 - heartbeat_timeout(options) / 8
 }
@@ -133,7 +134,6 @@ mod tests {
         let timeout = heartbeat_timeout(&options);
         assert_eq!(timeout, Duration::from_millis(800));
         assert!(2 * timeout + options.heartbeat < term(&options));
-        let tick = timeout * 13 / 64;
-        assert!(2 * term(&options) + tick <= Duration::from_secs(4));
+        assert!(2 * term(&options) < Duration::from_secs(4));
     }
 }

@@ -191,6 +191,7 @@ impl Raft {
                 }
             };
             let replica = Replica::open(setup, place, &found).await.map_err(not_opened)?;
+            replica.may_lead(true);
             shared.take_in(replica.clone());
             if replica.library.is_initialized().await.map_err(unavailable)? {
                 return Err(unavailable(format!(
@@ -297,9 +298,10 @@ impl Raft {
         }
         shared.check_lone_start(lone_start::Occasion::Start).await;
         replicas.retain(|replica| !setup.fence.is_lost(replica.id));
-        replicas.iter().for_each(|replica| replica.may_lead(true));
         let looks_half = replicas.iter().any(|replica| replica.machine.applied().importing);
+        // The election comes first: a replica whose timeout has passed campaigns as soon as it may.
         elect(&replicas).await?;
+        replicas.iter().for_each(|replica| replica.may_lead(true));
         Ok(looks_half)
     }
 
@@ -487,10 +489,15 @@ async fn elect(replicas: &[Arc<Replica>]) -> Result<(), KvError> {
     }
     let last = |replica: &&Arc<Replica>| replica.log.state().last.map(|id| (id.term, id.index));
     let first = voters.iter().copied().max_by_key(last).filter(|_| 2 * voters.len() > most);
-    match first {
-        Some(first) => first.library.trigger().elect(false).await.map_err(unavailable),
-        None => Ok(()),
+    let Some(first) = first else { return Ok(()) };
+    // A follower starts with a lease for its last leader, and would refuse its vote. The notice of a transfer ends the lease.
+    for voter in voters.iter().filter(|voter| voter.id != first.id) {
+        let Some(vote) = voter.present_vote().await else { continue };
+        let notice = transport::TransferRequest::new(vote, first.id, None);
+        // It fails only if the replica has stopped.
+        let _ = voter.library.handle_transfer_leader(notice).await;
     }
+    first.library.trigger().elect(false).await.map_err(unavailable)
 }
 
 /// Nobody will stop what was opened before the error.

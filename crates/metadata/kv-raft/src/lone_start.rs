@@ -206,8 +206,12 @@ impl Shared {
         for replica in replicas {
             let vote = Vote::new(term, ReplicaId { incarnation: 0, ..replica.id });
             let longest_log = LogId { leader_id: vote.leader_id, index: 0 };
+            // A follower starts with a lease for its last leader, which only a transfer overrides.
+            let leadership_transfer_from = replica.present_vote().await;
+            let request =
+                VoteRequest { vote, last_log_id: Some(longest_log), leadership_transfer_from };
             // It fails only if the replica has stopped.
-            let _ = replica.library.vote(VoteRequest::new(vote, Some(longest_log))).await;
+            let _ = replica.library.vote(request).await;
         }
     }
 }

@@ -1,4 +1,6 @@
 //! The consensus library's view of the transport, with the fence in between.
+//!
+//! The library never gives up a call, so each call has its time limit here.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -10,7 +12,8 @@ use futures::future::BoxFuture;
 use futures::stream::{BoxStream, StreamExt as _};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, stream_append_sequential};
-use openraft::raft::{SnapshotResponse, StreamAppendResult};
+use openraft::raft::SnapshotResponse;
+use openraft::type_config::TypeConfigExt as _;
 use openraft::type_config::alias::SnapshotOf;
 use openraft::{RaftNetworkFactory, RaftNetworkV2};
 use runtime::Clock;
@@ -21,11 +24,10 @@ use super::machine::SnapshotData;
 use super::pacing::{self, CommitPacer};
 use super::round_trips::RoundTrips;
 use super::transport::{
-    AppendAnswer, AppendRequest, Ask, Told, TransferAnswer, TransferRequest, Transport, Unreached,
-    VoteAnswer, VoteRequest,
+    AppendAnswer, AppendRequest, AppendResult, Ask, Told, TransferAnswer, TransferRequest,
+    Transport, Unreached, VoteAnswer, VoteRequest, last_of,
 };
 use super::types::{LogId, TypeConfig, Vote};
-use super::witnesses::HeartbeatRounds;
 use super::{pipeline, snapshots};
 
 /// How long a follower may take to answer. Generous: one whose disk is slow is better waited for than sent the same
@@ -49,7 +51,6 @@ pub(super) struct Network {
     pub(super) round_trips: Arc<RoundTrips>,
     /// The highest commit index that this replica has sent to another one.
     pub(super) announced: Arc<AtomicU64>,
-    pub(super) heartbeat_rounds: HeartbeatRounds,
 }
 
 /// A connection of one replica to another.
@@ -62,8 +63,8 @@ pub(super) struct Connection {
     pub(super) clock: Arc<dyn Clock>,
     round_trips: Arc<RoundTrips>,
     announced: Arc<AtomicU64>,
-    heartbeat_rounds: HeartbeatRounds,
     pacer: CommitPacer,
+    is_for_heartbeats: bool,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -80,20 +81,19 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             clock: self.clock.clone(),
             round_trips: self.round_trips.clone(),
             announced: self.announced.clone(),
-            heartbeat_rounds: self.heartbeat_rounds.clone(),
             pacer: CommitPacer::default(),
+            is_for_heartbeats: false,
         }
+    }
+
+    async fn new_heartbeat_client(&mut self, target: ReplicaId, node: &ReplicaNode) -> Connection {
+        Connection { is_for_heartbeats: true, ..self.new_client(target, node).await }
     }
 }
 
 impl Connection {
     pub(super) fn round_trip(&self) -> Duration {
         self.round_trips.to(self.node.node)
-    }
-
-    /// Whether a read waits for the library to hear from a majority.
-    pub(super) fn is_confirming_reads(&self) -> bool {
-        self.heartbeat_rounds.any()
     }
 
     /// Sends one append. `committed` is the leader's commit, which the request may understate.
@@ -105,14 +105,14 @@ impl Connection {
         let vote = request.vote;
         let prev = request.prev_log_id;
         let committed = committed.map(|commit| commit.index);
-        let last = request.entries.last().map(|entry| entry.log_id).or(prev);
+        let last = last_of(&request);
         let announced = request.leader_commit.map_or(0, |commit| commit.index);
         self.announced.fetch_max(announced, Ordering::SeqCst);
         let known = self.fence.known(self.to);
         let told = tokio::select! {
             biased;
             told = self.ask(Ask::Append(request)) => told?,
-            () = self.clock.sleep(APPEND) => return Err(self.silent()),
+            () = self.clock.sleep(APPEND) => return Err(self.silent(APPEND)),
         };
         let Told::Append(answer) = told else { return Err(self.mismatched()) };
         match &answer {
@@ -145,6 +145,16 @@ impl Connection {
         Ok(self.transport.ask(Some(self.from), (self.to, &self.node), ask).await?)
     }
 
+    /// Ends `call` at the library's time limit, on the library's clock.
+    async fn limited<T>(
+        &self,
+        option: &RPCOption,
+        call: impl Future<Output = Result<T, Failed>> + Send,
+    ) -> Result<T, Failed> {
+        let limit = option.hard_ttl();
+        TypeConfig::timeout(limit, call).await.map_err(|_| self.silent(limit))?
+    }
+
     /// A replica that is lost is not asked, and nothing that it says counts.
     fn check(&self) -> Result<(), Failed> {
         if self.fence.is_lost(self.to) {
@@ -157,8 +167,8 @@ impl Connection {
         Unreached(format!("the replica {} answered something else", self.to)).into()
     }
 
-    fn silent(&self) -> Failed {
-        Unreached(format!("the replica {} has not answered for {APPEND:?}", self.to)).into()
+    fn silent(&self, limit: Duration) -> Failed {
+        Unreached(format!("the replica {} has not answered for {limit:?}", self.to)).into()
     }
 
     /// Takes a voter's answer; `known` is what was known of it before it was asked.
@@ -177,10 +187,13 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         &'s mut self,
         requests: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, Failed>>, Failed>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult, Failed>>, Failed>>
     where
         S: Stream<Item = AppendRequest> + Send + Unpin + 'static,
     {
+        if self.is_for_heartbeats {
+            return stream_append_sequential(self, requests, option);
+        }
         if !self.is_to_neighbour() {
             return Box::pin(std::future::ready(Ok(pipeline::stream(self, requests.boxed()))));
         }
@@ -191,24 +204,40 @@ impl RaftNetworkV2<TypeConfig> for Connection {
     async fn append_entries(
         &mut self,
         mut request: AppendRequest,
-        _option: RPCOption,
-    ) -> Result<AppendAnswer, Failed> {
+        option: RPCOption,
+    ) -> Result<AppendResult, Failed> {
+        let prev = request.prev_log_id;
+        let last = last_of(&request);
         let committed = request.leader_commit;
         if self.is_to_neighbour() {
             self.pacer.pace(&mut request, self.clock.monotonic());
         }
-        self.append(request, committed).await
+        let call = self.append(request, committed);
+        // A follower gets one heartbeat at a time, so a lost one must end before the lease does.
+        let answer = match self.is_for_heartbeats {
+            true => self.limited(&option, call).await?,
+            false => call.await?,
+        };
+        Ok(answer.into_result(prev, last)?)
     }
 
-    async fn vote(&mut self, request: VoteRequest, _: RPCOption) -> Result<VoteAnswer, Failed> {
+    async fn vote(
+        &mut self,
+        request: VoteRequest,
+        option: RPCOption,
+    ) -> Result<VoteAnswer, Failed> {
         let known = self.fence.known(self.to);
-        let told = self.ask(Ask::Vote(request)).await?;
+        let told = self.limited(&option, self.ask(Ask::Vote(request))).await?;
         self.voted(&known, told)
     }
 
-    async fn pre_vote(&mut self, request: VoteRequest, _: RPCOption) -> Result<VoteAnswer, Failed> {
+    async fn pre_vote(
+        &mut self,
+        request: VoteRequest,
+        option: RPCOption,
+    ) -> Result<VoteAnswer, Failed> {
         let known = self.fence.known(self.to);
-        let told = self.ask(Ask::PreVote(request)).await?;
+        let told = self.limited(&option, self.ask(Ask::PreVote(request))).await?;
         self.voted(&known, told)
     }
 
@@ -236,9 +265,9 @@ impl RaftNetworkV2<TypeConfig> for Connection {
     async fn transfer_leader(
         &mut self,
         request: TransferRequest,
-        _option: RPCOption,
+        option: RPCOption,
     ) -> Result<TransferAnswer, Failed> {
-        match self.ask(Ask::Transfer(request)).await? {
+        match self.limited(&option, self.ask(Ask::Transfer(request))).await? {
             Told::Transfer(answer) => Ok(answer),
             _ => Err(self.mismatched()),
         }
@@ -279,24 +308,55 @@ mod tests {
         }
     }
 
-    /// As long as an answer is waited for, no log can be purged.
-    #[tokio::test]
-    async fn a_follower_that_hangs_is_not_waited_for_for_ever() {
-        let id = |n| ReplicaId { drive: DriveId::new(n), incarnation: 1 };
-        let clock = Arc::new(SimClock::default());
-        let mut network = Network {
+    fn id(drive: u64) -> ReplicaId {
+        ReplicaId { drive: DriveId::new(drive), incarnation: 1 }
+    }
+
+    fn silent_network(clock: Arc<SimClock>) -> Network {
+        Network {
             from: id(1),
             transport: Arc::new(Silent),
             fence: Arc::new(Fence::new(Peers::new())),
-            clock: clock.clone(),
+            clock,
             round_trips: Arc::default(),
             announced: Arc::default(),
-            heartbeat_rounds: HeartbeatRounds::default(),
-        };
-        let mut connection = network.new_client(id(2), &ReplicaNode::default()).await;
+        }
+    }
+
+    fn empty_append() -> AppendRequest {
         let vote = Vote::new_committed(1, id(1));
-        let request =
-            AppendRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
+        AppendRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None }
+    }
+
+    /// The simulated clock stands still, so the limit of an append never ends a call.
+    #[tokio::test]
+    async fn heartbeats_votes_and_transfers_end_at_the_library_s_limit() {
+        let mut network = silent_network(Arc::default());
+        let node = ReplicaNode::default();
+        let option = || RPCOption::new(Duration::from_millis(1));
+        let vote = Vote::new(1, id(1));
+        let calls = async {
+            let mut connection = network.new_client(id(2), &node).await;
+            assert!(connection.vote(VoteRequest::new(vote, None), option()).await.is_err());
+            assert!(connection.pre_vote(VoteRequest::new(vote, None), option()).await.is_err());
+            let transfer = TransferRequest::new(vote, id(2), None);
+            assert!(connection.transfer_leader(transfer, option()).await.is_err());
+            let mut connection = network.new_heartbeat_client(id(2), &node).await;
+            let heartbeat = futures::stream::iter([empty_append()]);
+            let answers = connection.stream_append(heartbeat, option()).await.expect("opens");
+            let answers: Vec<_> = answers.collect().await;
+            assert!(matches!(answers[..], [Err(RPCError::Unreachable(_))]), "{answers:?}");
+        };
+        TypeConfig::timeout(Duration::from_secs(60), calls).await.expect("each call ends");
+    }
+
+    /// As long as an answer is waited for, no log can be purged.
+    #[tokio::test]
+    async fn a_follower_that_hangs_is_not_waited_for_for_ever() {
+        let clock = Arc::new(SimClock::default());
+        let mut network = silent_network(clock.clone());
+        let mut connection = network.new_client(id(2), &ReplicaNode::default()).await;
+        let request = empty_append();
         let asked = tokio::spawn(async move {
             let option = RPCOption::new(Duration::from_millis(1));
             connection.append_entries(request, option).await

@@ -37,7 +37,7 @@ impl CommitPacer {
 }
 
 /// Holds a request without entries for one interval, and drops it if another one follows meanwhile. The last request of the
-/// stream goes at once, and so does a heartbeat, which is a stream of one.
+/// stream goes at once.
 pub(super) fn coalesce(
     requests: impl Stream<Item = AppendRequest> + Unpin,
     clock: Arc<dyn Clock>,
@@ -106,6 +106,6 @@ mod tests {
         assert_eq!(ready(), Some(3));
         send(None, 4);
         sender.close_channel();
-        assert_eq!(ready(), Some(4), "a heartbeat");
+        assert_eq!(ready(), Some(4), "the stream has ended");
     }
 }

@@ -3,6 +3,9 @@
 //! Each append is a call of its own, so one may overtake another. The follower then reports a conflict, which says nothing
 //! about its log. The pipeline ends without passing it on, and the library resumes behind the last acknowledged entry.
 //! Appends start some time apart and never behind a large one, which makes that rare.
+//!
+//! The library dates a response by the earliest append that ends at the same entry. So the answer to one append never
+//! confirms a read through a later, empty one.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -10,12 +13,11 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, FuturesOrdered, StreamExt as _};
 use openraft::EntryPayload;
-use openraft::raft::StreamAppendResult;
 
 use super::network::{Connection, Failed};
 use super::round_trips::FAR;
-use super::transport::{AppendAnswer, AppendRequest};
-use super::types::{Entry, LogId, TypeConfig};
+use super::transport::{AppendAnswer, AppendRequest, AppendResult, last_of};
+use super::types::{Entry, LogId};
 
 /// Most appends that start within one round trip.
 const APPENDS_PER_ROUND_TRIP: u32 = 16;
@@ -24,7 +26,7 @@ const IN_FLIGHT_MAX: usize = 32;
 /// An append with more payload is answered before the next one starts.
 const LARGE_BYTES: usize = 64 << 10;
 
-type Response = Result<StreamAppendResult<TypeConfig>, Failed>;
+type Response = Result<AppendResult, Failed>;
 
 /// Sends `requests`, and yields their results in order.
 pub(super) fn stream<'a>(
@@ -78,11 +80,7 @@ impl Pipeline<'_> {
             };
             tokio::select! {
                 biased;
-                Some(answer) = self.answers.next() => {
-                    if let Some(response) = self.settle(answer) {
-                        return Some(response);
-                    }
-                }
+                Some(answer) = self.answers.next() => return self.settle(answer),
                 request = request, if pause.is_some() => match request {
                     Some(request) => self.send(request),
                     None => self.has_more = false,
@@ -107,10 +105,9 @@ impl Pipeline<'_> {
     }
 
     fn send(&mut self, request: AppendRequest) {
-        let prev = request.prev_log_id;
         self.in_flight.push_back(SentAppend {
-            prev,
-            last: request.entries.last().map(|entry| entry.log_id).or(prev),
+            prev: request.prev_log_id,
+            last: last_of(&request),
             sent_at: self.connection.clock.monotonic(),
             is_large: request.entries.iter().map(payload_bytes).sum::<usize>() > LARGE_BYTES,
             may_overtake: !self.in_flight.is_empty(),
@@ -119,31 +116,18 @@ impl Pipeline<'_> {
         self.answers.push_back(Box::pin(self.connection.append(request, committed)));
     }
 
-    /// Takes the answer to the oldest append, and gives the library's response, if it gets one.
+    /// Takes the answer to the oldest append, and gives the library's response; `None` ends the stream.
     fn settle(&mut self, answer: Result<AppendAnswer, Failed>) -> Option<Response> {
         let sent = self.in_flight.pop_front()?;
         match answer {
-            // The library credits a response to every append that ends at the same entry, also to a later, empty one. A read
-            // would take that as proof that the follower answered after the read began. The later response covers this one.
-            Ok(AppendAnswer::Success)
-                if self.in_flight.front().is_some_and(|next| next.last == sent.last)
-                    && self.connection.is_confirming_reads() =>
-            {
-                None
-            }
             Ok(AppendAnswer::Success) => Some(Ok(Ok(sent.last))),
             Ok(AppendAnswer::Conflict) if sent.may_overtake => {
                 self.end();
                 None
             }
-            // No release sends this. Passing it on could credit a later append as well.
-            Ok(AppendAnswer::PartialSuccess(_)) if !self.in_flight.is_empty() => {
-                self.end();
-                None
-            }
             other => {
                 self.end();
-                Some(other.map(|answer| answer.into_stream_result(sent.prev, sent.last)))
+                Some(other.and_then(|answer| Ok(answer.into_result(sent.prev, sent.last)?)))
             }
         }
     }

@@ -36,8 +36,8 @@ use super::reads::LATE;
 use super::remote::KeptLines;
 use super::round_trips::RoundTrips;
 use super::transport::{Proposed, Transport};
-use super::types::{Payload, TypeConfig};
-use super::witnesses::{HeartbeatRounds, ReadConfirmer};
+use super::types::{Payload, TypeConfig, Vote};
+use super::witnesses::ReadConfirmer;
 
 /// The consensus library.
 pub(super) type Library = openraft::Raft<TypeConfig, Machine>;
@@ -150,10 +150,12 @@ impl Setup {
             snapshot_policy: SnapshotPolicy::LogsSinceLast(entries),
             max_in_snapshot_log_to_keep: machine::log_kept_entries(entries),
             purge_batch_size: 256,
+            // Until `Replica::may_lead`. A sole voter would elect itself before a later switch could stop it.
+            enable_elect: false,
             enable_pre_vote: Some(true),
-            // The records may be older than what was shown before the restart: an election finds out.
+            // The former leader would campaign at its start, whatever `enable_elect` says.
             enable_leader_restore: Some(false),
-            backoff: "20ms 40ms ...500ms".to_owned(),
+            backoff: Some("20ms 40ms ...500ms".to_owned()),
             ..Config::default()
         };
         let config = config.validate().map_err(|e| NotOpened::Refused(e.to_string()))?;
@@ -217,18 +219,13 @@ fn committed_in(log: &Log, machine: &MachineHandle) -> Option<(u64, u64)> {
 }
 
 impl Replica {
-    /// Begins to open what is at a place in a task of its own. It takes part in no election by itself before
-    /// [`Self::may_lead`]: those that open first would elect one of them, and the others, which know more, depose it.
+    /// Begins to open what is at a place in a task of its own.
     pub(super) fn begin_open(
         setup: Arc<Setup>,
         place: Place,
         identity: Identity,
     ) -> BoxFuture<'static, Result<Arc<Self>, NotOpened>> {
-        let opening = tokio::spawn(async move {
-            let replica = Self::open(&setup, &place, &identity).await?;
-            replica.may_lead(false);
-            Ok(replica)
-        });
+        let opening = tokio::spawn(async move { Self::open(&setup, &place, &identity).await });
         Box::pin(async move {
             let panicked =
                 |_| Err(NotOpened::Refused("the program failed at opening it".to_owned()));
@@ -236,7 +233,8 @@ impl Replica {
         })
     }
 
-    /// Opens what is at a place under its identity.
+    /// Opens what is at a place under its identity. It takes part in no election by itself before [`Self::may_lead`]:
+    /// those that open first would elect one of them, and the others, which know more, depose it.
     pub(super) async fn open(
         setup: &Setup,
         place: &Place,
@@ -248,7 +246,6 @@ impl Replica {
         let log = Arc::new(log);
         let handle = machine.handle();
         let announced = Arc::<AtomicU64>::default();
-        let heartbeat_rounds = HeartbeatRounds::default();
         let network = Network {
             from: id,
             transport: setup.transport.clone(),
@@ -256,7 +253,6 @@ impl Replica {
             clock: setup.runtime.clock.clone(),
             round_trips: setup.round_trips.clone(),
             announced: announced.clone(),
-            heartbeat_rounds: heartbeat_rounds.clone(),
         };
         let store = LogStore::new(log.clone());
         let library =
@@ -274,14 +270,7 @@ impl Replica {
             setup.runtime.clock.clone(),
         ));
         tokio::spawn(lease::send_heartbeats(library.clone(), setup.options.heartbeat));
-        let reads = ReadConfirmer::new(
-            setup,
-            id,
-            library.clone(),
-            handle.clone(),
-            announced,
-            heartbeat_rounds,
-        );
+        let reads = ReadConfirmer::new(setup, id, library.clone(), handle.clone(), announced);
         let committed_at_open = committed_in(&log, &handle);
         // Without this figure, a replica that reopens on a full disk would count for the quorum until its first look.
         let space = off_the_runtime(|| place.disk.space(&place.dir).ok());
@@ -485,6 +474,11 @@ impl Replica {
     /// Sets whether it asks for votes when it misses a leader. Others may ask it to lead all the same.
     pub(super) fn may_lead(&self, may: bool) {
         self.library.runtime_config().elect(may);
+    }
+
+    /// The vote that the library holds now; `None` if it has stopped.
+    pub(super) async fn present_vote(&self) -> Option<Vote> {
+        self.library.with_raft_state(|state| *state.vote_ref()).await.ok()
     }
 
     /// Puts a proposal into the log if it leads.

@@ -563,7 +563,8 @@ impl Shared {
         let Some(membership) = self.membership() else { return false };
         let as_of = membership.log_id().as_ref().map(|id| id.index);
         let newest = self.voters.lock().as_ref().map(|(index, _)| *index);
-        newest <= as_of && membership.membership().learner_ids().any(|learner| learner == id)
+        newest <= as_of
+            && membership.membership().non_write_voter_ids().any(|learner| learner == id)
     }
 
     /// Takes in what another process says, of its places only in answer to what was `asked` then. Of replicas it counts only

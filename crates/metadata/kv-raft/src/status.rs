@@ -39,8 +39,8 @@ pub(super) fn status(shared: &Shared) -> KvStatus {
     let Some(membership) = shared.membership() else { return status };
     let configs = membership.membership().get_joint_config();
     status.replicas = replica_count(configs);
-    // During a change of membership, a commit also needs a majority of the former voters. So a new voter adds no fault
-    // tolerance until the change is applied.
+    // During a change of membership, a commit may also need a majority of the former voters. So a new voter adds no
+    // fault tolerance until the change is applied.
     let applied = shared.any().and_then(|replica| replica.applied());
     let is_done = membership.log_id().as_ref().map(|id| id.index) <= applied;
     let counts = |id: &ReplicaId| is_done && configs.iter().all(|voters| voters.contains(id));

@@ -495,7 +495,7 @@ impl Supervisor {
         let configs = membership.get_joint_config();
         let mut picture = Picture {
             voters: configs.last()?.clone(),
-            learners: membership.learner_ids().collect(),
+            learners: membership.non_write_voter_ids().collect(),
             is_joint: configs.len() > 1,
             leader: Some(leader),
             lost: shared.setup.fence.lost().borrow().keys().copied().collect(),

@@ -10,15 +10,16 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use kv::KvError;
 use kv::engine::Done;
+use openraft::raft::AppendError;
 use parking_lot::RwLock;
 use tokio::sync::mpsc;
 
 use super::ids::{ReplicaId, ReplicaNode};
 use super::machine::RangeHash;
-use super::types::{LeaderId, Payload, TypeConfig, Vote};
+use super::types::{LeaderId, LogId, Payload, TypeConfig, Vote};
 
 pub(crate) type AppendRequest = openraft::raft::AppendEntriesRequest<TypeConfig>;
-pub(crate) type AppendAnswer = openraft::raft::AppendEntriesResponse<TypeConfig>;
+pub(crate) type AppendResult = openraft::raft::AppendResult<TypeConfig>;
 pub(crate) type VoteRequest = openraft::raft::VoteRequest<TypeConfig>;
 pub(crate) type VoteAnswer = openraft::raft::VoteResponse<TypeConfig>;
 pub(crate) type TransferRequest = openraft::raft::TransferLeaderRequest<TypeConfig>;
@@ -57,6 +58,54 @@ pub(crate) enum Told {
     ReadIndex(ReadIndex),
     Witnessed(Witnesses),
     Hashes(Vec<RangeHash>),
+}
+
+/// A follower's answer to an append.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AppendAnswer {
+    /// Its log durably matches the leader's up to the end of the request.
+    Success,
+    /// The same, but only up to this entry. The wire has a form for it, and no release sends it.
+    PartialSuccess(Option<LogId>),
+    /// Its log lacks the entry before the request. The wire carries no hint, so the leader bisects for the last common entry.
+    Conflict,
+    /// It has a higher vote than the leader.
+    HigherVote(Vote),
+}
+
+impl From<AppendResult> for AppendAnswer {
+    /// The library takes a request whole or not at all.
+    fn from(result: AppendResult) -> Self {
+        match result {
+            Ok(_) => Self::Success,
+            Err(AppendError::Conflict { log_id: _, hint: _ }) => Self::Conflict,
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote),
+        }
+    }
+}
+
+impl AppendAnswer {
+    /// The library's form, for a request that follows the entry `prev` and ends with `last`.
+    pub(crate) fn into_result(
+        self,
+        prev: Option<LogId>,
+        last: Option<LogId>,
+    ) -> Result<AppendResult, Unreached> {
+        Ok(match (self, prev) {
+            (Self::Success, _) => Ok(last),
+            (Self::PartialSuccess(upto), _) if (prev..=last).contains(&upto) => Ok(upto),
+            (Self::Conflict, Some(log_id)) => Err(AppendError::Conflict { log_id, hint: None }),
+            (Self::HigherVote(vote), _) => Err(AppendError::HigherVote(vote)),
+            (Self::PartialSuccess(_) | Self::Conflict, _) => {
+                return Err(Unreached(format!("the answer {self:?} does not fit the append")));
+            }
+        })
+    }
+}
+
+/// The last entry of a request, or the one before it if it has none.
+pub(crate) fn last_of(request: &AppendRequest) -> Option<LogId> {
+    request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id)
 }
 
 /// Voters whose newest vote is for this leader.

@@ -28,30 +28,6 @@ use super::types::{LeaderId, LogId, Membership};
 /// A silent machine delays one round by this much, and two round trips to the nearest majority; the next round asks another.
 const WITNESS_PATIENCE: Duration = Duration::from_millis(100);
 
-/// Counts the library's rounds that are under way at one replica, for [`super::pipeline`].
-#[derive(Clone, Default)]
-pub(super) struct HeartbeatRounds(Arc<AtomicUsize>);
-
-/// Counts as a round until it is dropped.
-pub(super) struct HeartbeatRound<'a>(&'a AtomicUsize);
-
-impl HeartbeatRounds {
-    pub(super) fn begin(&self) -> HeartbeatRound<'_> {
-        self.0.fetch_add(1, Ordering::SeqCst);
-        HeartbeatRound(&self.0)
-    }
-
-    pub(super) fn any(&self) -> bool {
-        self.0.load(Ordering::SeqCst) > 0
-    }
-}
-
-impl Drop for HeartbeatRound<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::SeqCst);
-    }
-}
-
 /// The reads' side of one replica.
 pub(super) struct ReadConfirmer {
     id: ReplicaId,
@@ -66,7 +42,6 @@ pub(super) struct ReadConfirmer {
     /// The time limit of the library's round on a fast line.
     election: Duration,
     lease_term: Duration,
-    heartbeat_rounds: HeartbeatRounds,
     rounds: Arc<Rounds>,
     /// Rises when the machines that were asked did not do.
     turn: AtomicUsize,
@@ -96,7 +71,6 @@ impl ReadConfirmer {
         library: Library,
         machine: MachineHandle,
         announced: Arc<AtomicU64>,
-        heartbeat_rounds: HeartbeatRounds,
     ) -> Arc<Self> {
         Arc::new(Self {
             id,
@@ -109,7 +83,6 @@ impl ReadConfirmer {
             round_trips: setup.round_trips.clone(),
             election: setup.options.election,
             lease_term: lease::term(&setup.options),
-            heartbeat_rounds,
             rounds: Arc::new(Rounds::new(setup.runtime.clock.clone())),
             turn: AtomicUsize::new(0),
         })
@@ -181,7 +154,6 @@ impl ReadConfirmer {
     }
 
     async fn heartbeat_round(&self) -> ReadIndex {
-        let _round = self.heartbeat_rounds.begin();
         // The round's heartbeat waits for the answer to the previous one.
         let patience = self.election + 2 * self.round_trips.longest();
         let option = LinearizerOption::new(Some(Duration::ZERO), true);

@@ -6,11 +6,9 @@
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
-use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::Stream;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{EntryPayload, OptionalSend, RaftLogReader};
 use tokio::sync::oneshot;
@@ -23,8 +21,6 @@ use crate::types::{self, LeaderId, Payload, TypeConfig};
 
 /// How much is read for one message to a follower.
 const MESSAGE_BYTES: u64 = 4 << 20;
-/// How much is read ahead of the state machine.
-const APPLY_BYTES: u64 = 4 << 20;
 
 const BLANK: u8 = 0;
 const NORMAL: u8 = 1;
@@ -55,6 +51,11 @@ impl LogStore {
             }
         };
         entries.into_iter().map(decode_entry).collect()
+    }
+
+    /// Waits until all that the log has queued is durable.
+    pub(crate) async fn flush(&self) -> io::Result<()> {
+        self.answered(|log, done| log.append(Vec::new(), done)).await
     }
 
     /// Asks for something, and waits until it is durable.
@@ -164,36 +165,6 @@ impl RaftLogReader<TypeConfig> for LogStore {
         self.read(start, end, MESSAGE_BYTES).await
     }
 
-    /// A part at a time, so that a long way to catch up takes no more memory than a short one.
-    async fn entries_stream<RB>(
-        &mut self,
-        range: RB,
-    ) -> impl Stream<Item = Result<types::Entry, io::Error>> + OptionalSend
-    where
-        RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
-    {
-        let (from, end) = bounds(&range);
-        let store = self.clone();
-        let parts = futures::stream::unfold(Some(from), move |from| {
-            let store = store.clone();
-            async move {
-                let part = store.read(from?, end, APPLY_BYTES).await;
-                let next = match &part {
-                    Ok(entries) => entries.last()?.log_id.index.checked_add(1),
-                    Err(_) => None,
-                };
-                let entries: Vec<Result<types::Entry, io::Error>> = match part {
-                    Ok(entries) => entries.into_iter().map(Ok).collect(),
-                    Err(error) => vec![Err(error)],
-                };
-                Some((futures::stream::iter(entries), next.filter(|next| *next < end)))
-            }
-        });
-        let stream: Pin<Box<dyn Stream<Item = Result<types::Entry, io::Error>> + Send>> =
-            Box::pin(futures::StreamExt::flatten(parts));
-        stream
-    }
-
     async fn read_vote(&mut self) -> Result<Option<types::Vote>, io::Error> {
         Ok(self.log.state().vote.map(decode_vote))
     }
@@ -252,7 +223,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn truncate_after(&mut self, last_log_id: Option<types::LogId>) -> Result<(), io::Error> {
         let last = last_log_id.as_ref().map(entry_id);
         self.log.truncate(last).map_err(LogError::into_io)?;
-        self.answered(|log, done| log.append(Vec::new(), done)).await
+        self.flush().await
     }
 
     /// Nothing has to be waited for: it stands in the file before what is asked for later.

@@ -17,7 +17,6 @@ use crate::network::Network;
 use crate::round_trips::RoundTrips;
 use crate::transport::{Ask, Chunks, SnapshotMeta, Told, Transport, Unreached};
 use crate::types::{Payload, Vote};
-use crate::witnesses::HeartbeatRounds;
 
 const ROUND_TRIP: Duration = Duration::from_millis(160);
 
@@ -52,7 +51,6 @@ impl Transport for Follower {
 struct Bench {
     clock: Arc<SimClock>,
     follower: Arc<Follower>,
-    heartbeat_rounds: HeartbeatRounds,
     connection: Connection,
 }
 
@@ -60,7 +58,6 @@ impl Bench {
     async fn new(round_trip: Duration) -> Self {
         let clock = Arc::new(SimClock::default());
         let follower = Arc::new(Follower::default());
-        let heartbeat_rounds = HeartbeatRounds::default();
         let node = ReplicaNode::default();
         let round_trips = Arc::new(RoundTrips::default());
         (0..3).for_each(|_| round_trips.record(node.node, Duration::ZERO, round_trip));
@@ -71,10 +68,9 @@ impl Bench {
             clock: clock.clone(),
             round_trips,
             announced: Arc::default(),
-            heartbeat_rounds: heartbeat_rounds.clone(),
         };
         let connection = network.new_client(ReplicaId::from(2), &node).await;
-        Self { clock, follower, heartbeat_rounds, connection }
+        Self { clock, follower, connection }
     }
 
     /// Starts as many of `requests` as may be in flight at once.
@@ -151,15 +147,13 @@ async fn the_conflict_of_an_append_that_overtook_another_is_not_passed_on() {
 }
 
 #[tokio::test]
-async fn an_old_answer_does_not_confirm_a_read_through_a_later_empty_append() {
+async fn an_answer_that_does_not_fit_its_append_is_a_failed_call() {
     let bench = Bench::new(ROUND_TRIP).await;
-    let mut responses = bench.start(vec![entry(2, 10), empty(2), entry(3, 10), empty(3)]);
-    let round = bench.heartbeat_rounds.begin();
-    bench.answer(AppendAnswer::Success);
-    assert_eq!(acknowledged(&mut responses), []);
-    bench.answer(AppendAnswer::Success);
-    assert_eq!(acknowledged(&mut responses), [Some(2)]);
-    drop(round);
-    bench.answer(AppendAnswer::Success);
-    assert_eq!(acknowledged(&mut responses), [Some(3)], "otherwise a commit does not wait");
+    let first = AppendRequest { prev_log_id: None, ..empty(0) };
+    let beyond = AppendAnswer::PartialSuccess(Some(at(3)));
+    for (request, answer) in [(first, AppendAnswer::Conflict), (entry(2, 10), beyond)] {
+        let mut responses = bench.start(vec![request]);
+        bench.answer(answer);
+        assert!(matches!(responses.next().await, Some(Err(_))), "{answer:?}");
+    }
 }

@@ -304,7 +304,7 @@ fn write_witnesses(out: &mut Out, kind: u8, Witnesses { leader, voters }: &Witne
 fn write_vote_request(out: &mut Out, request: &VoteRequest) {
     write_vote(out, &request.vote);
     write_log_id(out, request.last_log_id.as_ref());
-    out.0.put_u8(u8::from(request.leadership_transfer));
+    out.0.put_u8(u8::from(request.leadership_transfer_from.is_some()));
 }
 
 fn write_append(out: &mut Out, request: &AppendRequest) {
@@ -379,11 +379,11 @@ fn read_witnesses(input: &mut In) -> Option<Witnesses> {
 }
 
 fn read_vote_request(input: &mut In) -> Option<VoteRequest> {
-    Some(VoteRequest {
-        vote: read_vote(input)?,
-        last_log_id: read_log_id(input)?,
-        leadership_transfer: input.flag()?,
-    })
+    let vote = read_vote(input)?;
+    let last_log_id = read_log_id(input)?;
+    // The flag names no leader. The candidate's vote stands in until the voter replaces it: see `Replica::vote`.
+    let leadership_transfer_from = input.flag()?.then_some(vote);
+    Some(VoteRequest { vote, last_log_id, leadership_transfer_from })
 }
 
 fn read_entry(input: &mut In) -> Option<Entry> {

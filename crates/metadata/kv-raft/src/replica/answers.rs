@@ -7,11 +7,12 @@ use kv::KvError;
 
 use super::Replica;
 use crate::ids::ReplicaId;
-use crate::log::entry_id;
+use crate::log::{LogStore, entry_id};
 use crate::machine::RangeHash;
 use crate::snapshots;
 use crate::transport::{
-    Answering, AppendAnswer, AppendRequest, Ask, Chunks, SnapshotMeta, Told, Unreached,
+    Answering, AppendAnswer, AppendRequest, Ask, Chunks, SnapshotMeta, Told, Unreached, VoteAnswer,
+    VoteRequest, last_of,
 };
 use crate::types::{LeaderId, LogId, Vote};
 
@@ -26,10 +27,16 @@ impl Replica {
     async fn append(&self, request: AppendRequest) -> Result<AppendAnswer, Unreached> {
         let leader = request.vote.leader_id.node_id;
         let entries = request.entries.iter().map(|entry| entry.log_id);
-        let last = entries.clone().next_back().or(request.prev_log_id);
+        let last = last_of(&request);
         let ids = entries.chain(request.prev_log_id).chain(request.leader_commit).collect();
         self.refuse_other_history(&request.vote, ids).await?;
-        let answer = self.library.append_entries(request).await.map_err(unreached)?;
+        let result = self.library.append_entries(request).await.map_err(unreached)?;
+        let answer = AppendAnswer::from(result);
+        // The library answers a heartbeat while later entries wait for the disk. If that hangs, the answer would renew the
+        // lease of a leader that can commit nothing, and health would not show it.
+        if answer == AppendAnswer::Success && self.is_stalled() && self.log.behind().is_some() {
+            LogStore::new(self.log.clone()).flush().await.map_err(unreached)?;
+        }
         // Before the answer leaves, because the leader's process reports what it has heard.
         if let (AppendAnswer::Success, Some(last)) = (&answer, last)
             && self.transport.neighbour(leader).is_none()
@@ -37,6 +44,16 @@ impl Replica {
             self.fence.lone_start.agreed(last.index);
         }
         Ok(answer)
+    }
+
+    /// Answers a candidate. The library honours a transfer only if it names the voter's own vote, and the wire carries a
+    /// mere flag, so every transfer counts as authorised. A late one may depose a newer leader, which costs an election and
+    /// no data: see `lease.rs`.
+    async fn vote(&self, mut request: VoteRequest) -> Result<VoteAnswer, Unreached> {
+        if request.leadership_transfer_from.is_some() {
+            request.leadership_transfer_from = self.present_vote().await;
+        }
+        self.library.vote(request).await.map_err(unreached)
     }
 
     /// Fails if the leader with this vote has one of `ids` in the place of a committed entry. Only a majority that was rolled
@@ -107,7 +124,7 @@ impl Answering for Replica {
         }
         Ok(match ask {
             Ask::Append(request) => Told::Append(self.append(request).await?),
-            Ask::Vote(request) => Told::Vote(self.library.vote(request).await.map_err(unreached)?),
+            Ask::Vote(request) => Told::Vote(self.vote(request).await?),
             Ask::PreVote(request) => {
                 Told::Vote(self.library.pre_vote(request).await.map_err(unreached)?)
             }

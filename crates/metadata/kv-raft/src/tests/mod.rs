@@ -9,6 +9,7 @@ mod healing;
 mod held;
 mod histories;
 mod imports;
+mod leases;
 mod load;
 mod members;
 mod powercut;

@@ -136,9 +136,9 @@ async fn append(store: &mut LogStore, entries: Vec<Entry>) -> io::Result<()> {
     store.blocking_append(entries).await.map_err(|error| io::Error::other(error.to_string()))
 }
 
-/// More than fits into memory, or into one part of a stream.
+/// More than the log keeps in memory, and more than one message holds.
 #[tokio::test]
-async fn a_long_way_to_catch_up_is_streamed_in_parts() {
+async fn a_long_way_to_catch_up_is_sent_in_parts_and_applied_whole() {
     let (_disk, mut store) = made(LogOptions { segment_bytes: 9 << 20, ..SMALL });
     store.save_vote(&Vote::new(3, ReplicaId::from(9))).await.expect("saved");
     for n in 0..24 {

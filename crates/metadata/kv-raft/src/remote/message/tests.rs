@@ -36,7 +36,8 @@ fn questions() -> Vec<What> {
         entry(6, EntryPayload::Normal(Payload(Bytes::from_static(b"abc")))),
         entry(7, EntryPayload::Membership(membership())),
     ];
-    let vote_request = VoteRequest { vote, last_log_id: Some(at(9)), leadership_transfer: true };
+    let leadership_transfer_from = Some(Vote::new_committed(1, id(3)));
+    let vote_request = VoteRequest { vote, last_log_id: Some(at(9)), leadership_transfer_from };
     vec![
         What::Ask(Ask::Append(AppendRequest {
             vote: Vote::new_committed(2, id(1)),
