@@ -242,7 +242,8 @@ impl Replica {
     ) -> Result<Arc<Self>, NotOpened> {
         let id = identity.id;
         let refused = NotOpened::Refused;
-        let Files { lock, log, machine } = off_the_runtime(|| files::open(setup, place, identity))?;
+        let Files { lock, log, mut machine } =
+            off_the_runtime(|| files::open(setup, place, identity))?;
         let log = Arc::new(log);
         let handle = machine.handle();
         let announced = Arc::<AtomicU64>::default();
@@ -255,6 +256,7 @@ impl Replica {
             announced: announced.clone(),
         };
         let store = LogStore::new(log.clone());
+        machine.read_payloads_from(store.clone());
         let library =
             Library::new(id, setup.config()?, network, store, machine).await.map_err(|error| {
                 match handle.failure() {

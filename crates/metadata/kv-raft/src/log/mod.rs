@@ -23,6 +23,7 @@ mod state;
 mod store;
 #[cfg(test)]
 mod tests;
+mod withheld;
 mod writer;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -39,6 +40,7 @@ pub use error::{LogError, OpenError};
 pub use format::{EntryId, Leader, Stamp, State, Vote};
 pub use memory::Entry;
 pub(crate) use store::{LogStore, MEMBERSHIP, decode_entry, encode_entry, entry_id, stamp};
+pub(crate) use withheld::PayloadReader;
 
 use format::Op;
 use memory::{Index, Recent, Segment};

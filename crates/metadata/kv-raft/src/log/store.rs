@@ -9,6 +9,7 @@ use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::Stream;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{EntryPayload, OptionalSend, RaftLogReader};
 use tokio::sync::oneshot;
@@ -41,7 +42,12 @@ impl LogStore {
 
     /// Reads the entries of a range, at least one if there is any, from memory or, on a thread that may block, from
     /// files.
-    async fn read(&self, from: u64, end: u64, max_bytes: u64) -> io::Result<Vec<types::Entry>> {
+    pub(super) async fn read(
+        &self,
+        from: u64,
+        end: u64,
+        max_bytes: u64,
+    ) -> io::Result<Vec<types::Entry>> {
         let entries = match self.log.read_now(from..end, max_bytes) {
             Some(entries) => entries,
             None => {
@@ -163,6 +169,21 @@ impl RaftLogReader<TypeConfig> for LogStore {
         end: u64,
     ) -> Result<Vec<types::Entry>, io::Error> {
         self.read(start, end, MESSAGE_BYTES).await
+    }
+
+    /// The library reads through this only what it will apply: see `withheld.rs`.
+    async fn entries_stream<RB>(
+        &mut self,
+        range: RB,
+    ) -> impl Stream<Item = Result<types::Entry, io::Error>> + OptionalSend
+    where
+        RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
+    {
+        let (from, end) = bounds(&range);
+        futures::stream::iter(match super::withheld::read(self, from, end).await {
+            Ok(entries) => entries.into_iter().map(Ok).collect(),
+            Err(error) => vec![Err(error)],
+        })
     }
 
     async fn read_vote(&mut self) -> Result<Option<types::Vote>, io::Error> {

@@ -17,6 +17,7 @@ use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use runtime::off_the_runtime;
 use types::Revision;
 
+use super::super::log::PayloadReader;
 use super::super::proposal::Proposal;
 use super::super::types::{Answers, Entry, LogId, StoredMembership, TypeConfig};
 use super::snapshot::{Builder, Receiving, Snapshot, SnapshotData, SnapshotMeta, Staged};
@@ -379,17 +380,24 @@ impl RaftStateMachine<TypeConfig> for Machine {
         Ok((state.applied.log_id, state.membership.clone()))
     }
 
-    async fn apply<Strm>(&mut self, mut entries: Strm) -> Result<(), io::Error>
+    async fn apply<Strm>(&mut self, entries: Strm) -> Result<(), io::Error>
     where
         Strm: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
         self.shared.check().map_err(io_error)?;
+        let entries: Vec<_> = entries.try_collect().await?;
+        let end = entries.last().map_or(0, |(entry, _)| entry.log_id.index + 1);
+        let mut payloads = self.log.as_ref().map(|log| PayloadReader::new(log, end));
         let mut gathered = Gathered::default();
         let mut applied = Ok(());
-        while applied.is_ok()
-            && let Some((entry, responder)) = entries.try_next().await?
-        {
+        for (mut entry, responder) in entries {
+            if let Some(payloads) = &mut payloads {
+                entry = payloads.complete(entry).await?;
+            }
             applied = self.take(&mut gathered, entry, responder).await;
+            if applied.is_err() {
+                break;
+            }
         }
         if applied.is_ok() {
             applied = self.flush(&mut gathered).await;

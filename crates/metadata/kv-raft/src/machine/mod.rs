@@ -48,6 +48,7 @@ use runtime::disk::Disk;
 use runtime::{BlockingPool, Clock, Runtime, off_the_runtime};
 use tokio::sync::{Notify, watch};
 
+use super::log::LogStore;
 use disk::{DiskPlace, DiskSettings};
 
 pub(super) use disk::remove_tree;
@@ -238,9 +239,16 @@ struct Persisted {
 /// The machine, as openraft drives it: see `adapter.rs`. Everybody else has a [`MachineHandle`].
 pub(super) struct Machine {
     shared: Arc<Shared>,
+    /// Has the payloads that the library's entries lack. Without it, the caller passes whole entries.
+    log: Option<LogStore>,
 }
 
 impl Machine {
+    /// Takes withheld payloads from `log`.
+    pub(super) fn read_payloads_from(&mut self, log: LogStore) {
+        self.log = Some(log);
+    }
+
     /// Opens or makes the machine in a replica's directory, which the caller has locked. Blocks: seconds when there is
     /// much to recover.
     ///
@@ -306,7 +314,7 @@ impl Machine {
             commits: AtomicU64::new(0),
             persists: AtomicU64::new(0),
         };
-        Ok(Self { shared: Arc::new(shared) })
+        Ok(Self { shared: Arc::new(shared), log: None })
     }
 
     /// The membership that it has applied.

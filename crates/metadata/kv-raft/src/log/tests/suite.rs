@@ -138,7 +138,7 @@ async fn append(store: &mut LogStore, entries: Vec<Entry>) -> io::Result<()> {
 
 /// More than the log keeps in memory, and more than one message holds.
 #[tokio::test]
-async fn a_long_way_to_catch_up_is_sent_in_parts_and_applied_whole() {
+async fn a_long_way_to_catch_up_is_sent_and_applied_in_parts() {
     let (_disk, mut store) = made(LogOptions { segment_bytes: 9 << 20, ..SMALL });
     store.save_vote(&Vote::new(3, ReplicaId::from(9))).await.expect("saved");
     for n in 0..24 {
@@ -146,12 +146,18 @@ async fn a_long_way_to_catch_up_is_sent_in_parts_and_applied_whole() {
     }
     let message = store.limited_get_log_entries(2, 24).await.expect("readable");
     assert_eq!(message, (2..6).map(|n| normal(n, 1 << 20)).collect::<Vec<_>>());
+    let same_log = store.clone();
+    let mut payloads = crate::log::PayloadReader::new(&same_log, 23);
     let mut stream = store.entries_stream(3..=22).await;
     for n in 3..=22 {
         let entry = stream.next().await.expect("more").expect("readable");
-        assert_eq!(entry, normal(n, 1 << 20));
+        assert_eq!(entry, normal(n, 0));
+        assert_eq!(payloads.complete(entry).await.expect("readable"), normal(n, 1 << 20));
     }
     assert!(stream.next().await.is_none());
+    let mut of_another_leader = normal(5, 0);
+    of_another_leader.log_id.leader_id.term += 1;
+    assert!(payloads.complete(of_another_leader).await.is_err());
 }
 
 #[tokio::test]
