@@ -10,14 +10,6 @@ pub(crate) fn repository() -> &'static Path {
     here.ancestors().nth(3).unwrap_or(here)
 }
 
-/// `target/PROFILE` of the running test.
-pub(crate) fn profile_dir() -> PathBuf {
-    let exe = std::env::current_exe().expect("a running test has an executable");
-    let deps = exe.parent().expect("an executable is in a folder");
-    let profile = if deps.ends_with("deps") { deps.parent() } else { Some(deps) };
-    profile.expect("target/PROFILE/deps").to_owned()
-}
-
 /// Path of the server's binary, after making sure that it is built from the sources as they are now.
 ///
 /// `cargo test --workspace` has built it by then. With this crate alone it may be absent or old, and is built. `UNDERCROFT_BINARY` names another
@@ -31,7 +23,7 @@ pub fn server_binary() -> &'static Path {
         if let Some(named) = std::env::var_os("UNDERCROFT_BINARY") {
             return PathBuf::from(named);
         }
-        let profile_dir = profile_dir();
+        let profile_dir = soak::profile_dir();
         let binary = profile_dir.join("undercroft");
         if !is_current(&binary) {
             build(&profile_dir);

@@ -6,7 +6,6 @@ use std::time::{Duration, SystemTime};
 use tempfile::TempDir;
 
 use crate::accounts::OTHER;
-use crate::binary::profile_dir;
 
 /// A folder that is removed when this is dropped. The server's data is in `data/` inside it.
 #[derive(Debug)]
@@ -21,7 +20,7 @@ impl Scratch {
     /// When it cannot be made.
     pub fn new() -> Self {
         let parent =
-            profile_dir().parent().map(|target| target.join("tmp")).expect("target/PROFILE");
+            soak::profile_dir().parent().map(|target| target.join("tmp")).expect("target/PROFILE");
         std::fs::create_dir_all(&parent).expect("target/tmp can be made");
         let folder = tempfile::Builder::new().prefix("uc-").tempdir_in(&parent);
         Self { folder: folder.expect("a folder in target/tmp can be made") }

@@ -10,9 +10,7 @@ use std::process::Command;
 /// Returns what the simulator has printed, and fails if a seed does.
 fn simulate(flags: &[String]) -> String {
     // Cargo names the program in a variable with a hyphen, which the shell of our compiler's wrapper drops.
-    let test = std::env::current_exe().expect("a test has a path");
-    let profile = test.ancestors().nth(2).expect("target/PROFILE/deps/TEST");
-    let mut command = Command::new(profile.join("sim-cluster"));
+    let mut command = Command::new(soak::profile_dir().join("sim-cluster"));
     command.arg("--program").arg(conformance::server_binary()).args(flags);
     let output = command.output().expect("the simulator starts");
     let printed = String::from_utf8_lossy(&output.stdout).into_owned();

@@ -13,6 +13,7 @@
 
 mod needs;
 
+use std::path::PathBuf;
 use std::process::Command;
 use std::str::FromStr;
 
@@ -78,6 +79,17 @@ pub fn scratch() -> tempfile::TempDir {
     builder.prefix("uc-");
     let in_memory = (!is_on() && free >= MEMORY_MIN_BYTES).then(|| builder.tempdir_in(MEMORY));
     in_memory.and_then(Result::ok).unwrap_or_else(|| builder.tempdir().expect("a directory"))
+}
+
+/// `target/PROFILE` of the running test or task, which also has the programs of that build.
+///
+/// # Panics
+/// When the running program was moved out of that folder.
+pub fn profile_dir() -> PathBuf {
+    let running = std::env::current_exe().expect("a running program has a path");
+    // Cargo's releases put tests at different depths below its lock.
+    let profile = running.ancestors().find(|dir| dir.join(".cargo-lock").exists());
+    profile.expect("the program lies below target/PROFILE").to_owned()
 }
 
 /// Cargo, without the variables in which it describes the running crate. The build script of `ring` watches them, so it

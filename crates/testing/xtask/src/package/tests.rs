@@ -17,21 +17,15 @@ static ARTEFACTS: LazyLock<PathBuf> = LazyLock::new(|| {
     out
 });
 
-/// `target/PROFILE`.
-fn profile_dir() -> PathBuf {
-    let test = std::env::current_exe().expect("a test has a path");
-    test.ancestors().nth(2).expect("target/PROFILE/deps").to_owned()
-}
-
 fn server() -> PathBuf {
     let named = std::env::var_os("UNDERCROFT_BINARY").map(PathBuf::from);
-    let server = named.unwrap_or_else(|| profile_dir().join("undercroft"));
+    let server = named.unwrap_or_else(|| soak::profile_dir().join("undercroft"));
     assert!(server.is_file(), "{} is missing: run `cargo build` first", server.display());
     server
 }
 
 fn empty_folder(name: &str) -> PathBuf {
-    let folder = profile_dir().with_file_name("tmp").join("package").join(name);
+    let folder = soak::profile_dir().with_file_name("tmp").join("package").join(name);
     if folder.exists() {
         std::fs::remove_dir_all(&folder).expect("the last run's folder can be removed");
     }

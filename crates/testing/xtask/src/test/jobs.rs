@@ -118,11 +118,9 @@ impl TestJob<'_> {
         // The clients that conformance starts keep their defaults.
         if package != "conformance" {
             command.env("GLIBC_TUNABLES", MALLOC_TUNING);
-        } else if std::env::var_os("UNDERCROFT_BINARY").is_none()
-            && let Some(profile) = executable.ancestors().nth(2)
-        {
+        } else if std::env::var_os("UNDERCROFT_BINARY").is_none() {
             // Otherwise conformance may build the server a second time, without the wrapper.
-            command.env("UNDERCROFT_BINARY", profile.join("undercroft"));
+            command.env("UNDERCROFT_BINARY", soak::profile_dir().join("undercroft"));
         }
         if let Some(seed) = seed {
             command.env("SOAK_SEED", seed.to_string());
