@@ -12,6 +12,10 @@ use crate::object::{Errno, ObjectKind, OpenFile};
 /// Guests read the real files below these paths.
 const LIBRARIES: [&str; 5] = ["/lib/", "/lib64/", "/usr/lib/", "/usr/lib64/", "/etc/ld.so.cache"];
 
+fn named_descriptor(path: &str) -> Option<u64> {
+    path.strip_prefix("/proc/self/fd/")?.parse().ok()
+}
+
 /// With `/dev/sysgenid`, which is all zeros here, aws-lc seeds itself from `getrandom` and not from the processor's jitter.
 fn device(path: &str) -> Option<ObjectKind> {
     match path {
@@ -69,6 +73,9 @@ impl Call<'_> {
             let file = std::fs::File::open(real).map_err(|_| Errno(libc::ENOENT))?;
             return self.add(ObjectKind::RealFile { file, position: 0 }, libc::O_RDONLY);
         }
+        if let Some(descriptor) = named_descriptor(&path) {
+            return self.reopen(descriptor, flags);
+        }
         let has = |flag: i32| flags & flag == flag;
         if has(libc::O_TMPFILE) {
             return fail(libc::EOPNOTSUPP);
@@ -98,6 +105,18 @@ impl Call<'_> {
         self.add(ObjectKind::File(file), flags)
     }
 
+    /// Opens the file of `descriptor` a second time, even if it has no name.
+    fn reopen(&mut self, descriptor: u64, flags: i32) -> Reply {
+        let open = self.open_file(descriptor)?;
+        let file =
+            OpenFile { path: open.path.clone(), position: 0, listed: String::new(), ..*open };
+        if self.disk(file.disk)?.generation != file.generation {
+            return fail(libc::EIO);
+        }
+        self.disk(file.disk)?.tree.hold(file.inode);
+        self.add(ObjectKind::File(file), flags)
+    }
+
     pub(super) fn stat(&mut self, directory: u64, text: u64, place: u64) -> Reply {
         // Rust probes for `statx` in this way.
         if text == 0 {
@@ -106,7 +125,11 @@ impl Call<'_> {
         if self.memory.read::<u8>(text) == 0 && directory as i32 != libc::AT_FDCWD {
             return self.stat_open(directory, place);
         }
-        if device(&self.absolute(directory, text)?).is_some() {
+        let absolute = self.absolute(directory, text)?;
+        if let Some(descriptor) = named_descriptor(&absolute) {
+            return self.stat_open(descriptor, place);
+        }
+        if device(&absolute).is_some() {
             let mut stat = libc::stat::zeroed();
             stat.st_mode = libc::S_IFCHR | 0o666;
             self.memory.write(place, stat);
