@@ -166,7 +166,10 @@ fn credentials_are_made_once_private_and_random() {
         let launch = Launch::dev(&scratch).without_root_pair();
         let server = started(&launch);
         let file = scratch.data().join("credentials.json");
-        server.await_log(&file.display().to_string());
+        server.await_log(&format!(
+            "secret credentials --dir {}` prints it",
+            scratch.data().display()
+        ));
         let mode = file.metadata().expect("the file is there").permissions().mode() & 0o777;
         assert_eq!(mode, 0o600);
         let text = std::fs::read_to_string(&file).expect("the file can be read");

@@ -27,7 +27,7 @@ fn an_upgraded_cluster_keeps_its_tables_apart_until_an_operator_switches() {
     };
     started(&launch.clone().arg("--speaks=3")).stop();
     let server = started(&launch);
-    server.await_log("`undercroft one-address on` adds DynamoDB");
+    server.await_log(&format!("undercroft one-address on --dir {dir}` adds DynamoDB"));
     ask(["upgrade", "finalize"]);
     assert_eq!(ask(["one-address", "status"])["is_on"], false);
     let status = || undercroft(&scratch, &["status", "--dir", &dir]).stdout;
