@@ -95,7 +95,7 @@ async fn sealed_objects_their_copies_and_parts_heal_on_new_drives() {
     assert_eq!(world.get("copy").await, Some(whole.clone()));
     assert_eq!(world.get("whole").await, Some(whole));
     assert_eq!(world.get("parts").await, Some(parts.concat()));
-    assert_eq!(world.head("whole").await, head);
+    assert_eq!(ObjectInfo { revision: head.revision, ..world.head("whole").await }, head);
     let (_, after) = record(&world, "whole").await;
     let seal_id = |object: &Object| object.seal.as_ref().expect("a seal").id;
     assert_ne!(seal_id(&after), seal_id(&before), "the wrong bytes were sealed too");

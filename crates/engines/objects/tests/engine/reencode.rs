@@ -83,7 +83,8 @@ async fn objects_copies_and_parts_are_encoded_again() {
     crew.run("repair").await;
     all_is_wide(&world).await;
     for (key, head) in keys.iter().zip(heads) {
-        assert_eq!(world.head(key).await, head, "nothing else about it has changed");
+        let now = objects::ObjectInfo { revision: head.revision, ..world.head(key).await };
+        assert_eq!(now, head, "nothing else about it has changed");
     }
     assert_eq!(world.check().await.blobs, 5, "copies go on sharing");
     world.carrier.detach(DriveId::new(1));

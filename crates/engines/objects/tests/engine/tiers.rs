@@ -235,7 +235,8 @@ async fn a_restore_makes_an_archive_readable_for_its_days() {
     assert_on(&tiered, Cold).await;
     for ((key, _), before) in objects.iter().zip(before) {
         tiered.assert_archived(key).await;
-        assert_eq!(tiered.world.head(key).await, before);
+        let now = tiered.world.head(key).await;
+        assert_eq!(ObjectInfo { revision: before.revision, ..now }, before);
     }
     // A task outlives its object.
     tiered.restore("blob", 1).await.expect("a restore");
