@@ -49,9 +49,7 @@ pub(crate) fn for_driver(name: &str, value: &str) -> Result<Option<String>, UrlE
         ("keepalives_count", _) => Some(format!("keepalives_retries={value}")),
         // libpq counts milliseconds. Smaller values keep the seconds of released versions: as milliseconds, they would
         // end a connection at its first lost packet.
-        ("tcp_user_timeout", Ok(limit_ms @ 1000..)) => {
-            Some(format!("{name}={}", limit_ms.div_ceil(1000)))
-        }
+        ("tcp_user_timeout", Ok(limit_s @ ..1000)) => Some(format!("{name}={}", limit_s * 1000)),
         ("target_session_attrs", _) if value == "primary" => Some(format!("{name}=read-write")),
         _ => Some(format!("{name}={value}")),
     })
