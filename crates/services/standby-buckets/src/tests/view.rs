@@ -116,6 +116,8 @@ impl Site {
             found => found.expect("a version"),
         };
         let mut info = found.info.clone();
+        // Each site counts its own revisions.
+        info.revision = types::Revision(0);
         // Each site counts its own running time.
         info.lock.retention.iter_mut().for_each(|retention| retention.deadline_ms = 0);
         let digest = ChecksumValue::of(ChecksumAlgorithm::Crc32, &read(found).await);
