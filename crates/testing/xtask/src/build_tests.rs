@@ -14,7 +14,8 @@ fn output(program: &str, arguments: &[&str]) -> String {
 /// Each package that the selection compiles, with its features.
 fn packages(selection: &[&str]) -> BTreeSet<String> {
     let tree = ["tree", "--locked", "--color=never", "--prefix=none", "--format={p} [{f}]"];
-    let listing = output(env!("CARGO"), &[&tree, selection].concat());
+    // Without a target, cargo merges a library of the server with its twin for macros, and shows the dependencies of one.
+    let listing = output(env!("CARGO"), &[&tree[..], &["--target=host-tuple"], selection].concat());
     listing.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
 }
 

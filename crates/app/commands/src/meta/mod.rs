@@ -112,7 +112,7 @@ pub struct BackupArgs {
 /// `restore`.
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
-    /// Backup: a file, a directory or drive with backups, the URL of a bucket with backups, or - for standard input.
+    /// Backup: a file, a directory, drive or bucket URL with backups, or - for standard input.
     #[arg(
         value_name = "FILE",
         required_unless_present_any = ["force_from", "lost"],

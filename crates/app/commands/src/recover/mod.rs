@@ -36,7 +36,7 @@ const JSON_VERSIONS_MAX: usize = 10_000;
 /// `recover`.
 #[derive(Debug, Args)]
 pub struct RecoverArgs {
-    /// Backup: a file, a directory or drive with backups, the URL of a bucket with backups, or - for standard input.
+    /// Backup: a file, a directory, drive or bucket URL with backups, or - for standard input.
     ///
     /// Give it on the first machine while that is stopped. Once the cluster runs, repeat the command without it.
     #[arg(value_name = "BACKUP")]

@@ -80,6 +80,8 @@ fn advised_commands(text: &str) -> Vec<AdvisedCommand> {
         let is_delimited = "`\">".contains(opening);
         let ends = if is_delimited { "`\"<\n" } else { "`\"<\n\\),;" };
         let line = rest.split(|letter| ends.contains(letter)).next()?;
+        // A template's expression is one word, although it has spaces.
+        let line = line.replace("{{ ", "{{").replace(" }}", "}}");
         let lead = before.trim_end_matches("<code>").trim_end_matches('`').to_lowercase();
         Some(AdvisedCommand {
             words: line.split_whitespace().map(str::to_owned).collect(),
