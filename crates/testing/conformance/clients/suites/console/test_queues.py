@@ -3,7 +3,7 @@
 import json
 from typing import Any
 
-from harness.console.harness import ConsoleCase, Page, Visitor, allow, client, link, main, new_tenant, new_user, unique, wait_for
+from harness.console.harness import ConsoleCase, Page, Visitor, admin, allow, client, link, main, new_tenant, new_user, unique, wait_for
 
 SQS = client("sqs")
 
@@ -107,6 +107,21 @@ class Queues(ConsoleCase):
         self.assert_shows(self.console.get(self.messages), "never received")
         self.assert_done(self.console.submit(self.path, "SetDeadLetterQueue", target=""))
         self.assertNotIn("RedrivePolicy", self.attributes())
+
+    def test_a_move_that_passes_a_message_in_flight_is_not_done(self) -> None:
+        dead = f"{self.name}-dead"
+        dead_url = SQS.create_queue(QueueName=dead)["QueueUrl"]
+        dead_path = link("/queues/queue", name=dead)
+        self.assert_done(self.console.submit(self.path, "SetDeadLetterQueue", target=dead, receipts="1"))
+        self.send(QueueUrl=dead_url)
+        wait_for(lambda: admin("POST", "/workers/queue-moves/pause")["state"] == "paused", "the pause")
+        try:
+            self.assert_done(self.console.submit(dead_path, "StartMessageMove", destination=self.name))
+            self.assertEqual(len(SQS.receive_message(QueueUrl=dead_url, VisibilityTimeout=600)["Messages"]), 1)
+        finally:
+            admin("POST", "/workers/queue-moves/resume")
+        wait_for(lambda: "Incomplete" in self.console.get(dead_path).text, "the end of the move")
+        self.assert_shows(self.console.get(dead_path), "Moved 0 of 1 message", "were in flight")
 
     def test_a_purge_and_a_deletion_need_the_name(self) -> None:
         self.send()
