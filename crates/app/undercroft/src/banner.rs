@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use console::PublicUrl;
 use control::words::{counted, drive_tolerance, shell_word};
+use host::devices::SharedDevice;
 use host::secrets::KeyOrigin;
 use tenancy::AccessKey;
 use types::AccessKeyId;
@@ -72,6 +73,8 @@ pub(crate) struct Banner<'a> {
     pub(crate) refilled: usize,
     /// Drives that may be lost now before an object is; `None` while the shards are being counted.
     pub(crate) data_bears: Option<usize>,
+    /// The device with the most drives of this machine, if it has several.
+    pub(crate) shared_device: Option<SharedDevice>,
     pub(crate) unreadable_objects: u64,
     /// Whether there are other machines. Then what the cluster bears, and the keyring that it has, are known only after
     /// this.
@@ -242,7 +245,15 @@ impl Banner<'_> {
             (Some(0), 0) if self.data_bears > Some(0) => {
                 "does not tolerate the failure of the drive with the metadata".to_owned()
             }
-            (Some(left), lost) => drive_tolerance(left, lost > 0),
+            (Some(left), lost) => {
+                let tolerance = drive_tolerance(left, lost > 0);
+                match self.shared_device.as_ref().filter(|it| left > 0 && it.drives > left) {
+                    Some(SharedDevice { name, drives }) => {
+                        format!("{tolerance}, but {drives} drives share the device {name}")
+                    }
+                    None => tolerance,
+                }
+            }
         }
     }
 
@@ -378,6 +389,7 @@ mod tests {
             missing,
             refilled,
             data_bears: Some(parity.saturating_sub(missing + refilled)),
+            shared_device: Some(SharedDevice { name: "sda".to_owned(), drives: 2 }),
             unreadable_objects: if missing > parity { 7 } else { 0 },
             has_others: false,
             notes: vec!["Drive x is missing.".to_owned()],
@@ -402,6 +414,15 @@ mod tests {
     fn the_commands_set_the_region_for_both_versions_of_the_aws_cli() {
         let text = text(true, KeyOrigin::Generated, 0, 2);
         assert!(text.contains("export AWS_REGION=us-east-1 AWS_DEFAULT_REGION=us-east-1\n"));
+    }
+
+    #[test]
+    fn the_tolerance_names_a_device_that_has_more_drives_than_may_fail() {
+        let shared = "the failure of 1 drive, but 2 drives share the device sda\n";
+        let beyond = text(true, KeyOrigin::Generated, 0, 1);
+        assert!(beyond.contains(shared), "{beyond}");
+        let within = text(true, KeyOrigin::Generated, 0, 2);
+        assert!(!within.contains("sda"), "{within}");
     }
 
     #[test]

@@ -31,6 +31,28 @@ pub struct MachineDevices {
     pub drives: BTreeMap<DriveId, DriveDevice>,
 }
 
+impl MachineDevices {
+    /// The device that has the most drives, if it has several.
+    pub fn most_shared(&self) -> Option<SharedDevice> {
+        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+        for device in self.drives.values() {
+            *counts.entry(&device.name).or_default() += 1;
+        }
+        let shared = counts.into_iter().filter(|(_, drives)| *drives > 1);
+        let (name, drives) = shared.max_by_key(|(_, drives)| *drives)?;
+        Some(SharedDevice { name: name.to_owned(), drives })
+    }
+}
+
+/// A device that several drives lie on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SharedDevice {
+    /// See [`DriveDevice::name`].
+    pub name: String,
+    /// The number of its drives; at least 2.
+    pub drives: usize,
+}
+
 /// The device on which each drive was when it was last opened. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct OpenedDevices(Arc<Mutex<MachineDevices>>);
@@ -76,6 +98,20 @@ mod tests {
         for name in ["0:53", "/dev/mapper/a", "loop3", "dm-2", "zram0"] {
             assert!(!is_physical(name), "{name}");
         }
+    }
+
+    #[test]
+    fn the_most_shared_device_has_several_drives() {
+        let most_shared = |names: &[&str]| {
+            let devices = OpenedDevices::default();
+            for (drive, name) in (1..).zip(names) {
+                devices.record(&RealDisk, DriveId::new(drive), Some((*name).to_owned()));
+            }
+            devices.current().most_shared()
+        };
+        assert_eq!(most_shared(&["sda", "sdb"]), None);
+        let sdb = SharedDevice { name: "sdb".to_owned(), drives: 3 };
+        assert_eq!(most_shared(&["sda", "sdb", "sda", "sdb", "sdb", "sdc"]), Some(sdb));
     }
 
     #[test]

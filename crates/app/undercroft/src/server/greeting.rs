@@ -110,6 +110,7 @@ pub(super) fn banner(
             .as_ref()
             .filter(|data| data.unverified.is_empty())
             .map(|data| geometry.parity().min(data.tolerance().drives as usize)),
+        shared_device: cluster.maker.devices().current().most_shared(),
         unreadable_objects: counted.map_or(0, |data| data.unreadable_objects),
         has_others: cluster.has_others(),
         notes: cluster.notes.iter().chain(&cluster.shared_disks).cloned().collect(),
