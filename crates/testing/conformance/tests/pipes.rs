@@ -69,6 +69,9 @@ fn a_backup_leaves_and_returns_through_pipes() {
     assert_eq!(holds(&scratch).as_array().map(Vec::len), Some(1));
 
     reading(&scratch, "meta restore - --data=a --yes", "running").succeeded();
+    // The backup has its own hold as a kill would have left it.
+    let unfinished = "backup (standard output) (begun, and not known to be complete)";
+    assert_eq!(holds(&scratch)[0]["reason"], unfinished);
     let server = launch.start().expect("it starts");
     objects(&server, "get", "kept");
     objects(&server, "absent", "later");

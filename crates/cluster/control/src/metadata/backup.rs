@@ -166,7 +166,9 @@ impl<'a> BackupJob<'a> {
         let now = runtime.clock.now();
         let hold_clock = HoldClock::of(control);
         let hold = match first_expiry(self.retain_s, &hold_clock).await {
-            Some(until) => Some(engine.put_hold(&self.reason(), until).await.or_outcome(NO_HOLD)?),
+            Some(until) => {
+                Some(engine.put_hold(&self.first_reason(), until).await.or_outcome(NO_HOLD)?)
+            }
             None => None,
         };
         let mut progress = record_progress("backup", runtime, progress);
@@ -178,7 +180,7 @@ impl<'a> BackupJob<'a> {
             (Some(hold), Err(_)) => drop(engine.remove_hold(hold).await),
             (Some(hold), Ok(_)) => {
                 let until = hold_clock.after(Duration::from_secs(self.retain_s)).await;
-                let exists = engine.end_hold_at(hold, until).await;
+                let exists = engine.amend_hold(hold, self.reason(), until).await;
                 if !exists.or_outcome(HOLD_ENDS_LATE)? {
                     return Err(MetadataError::HoldRemoved);
                 }
@@ -212,7 +214,8 @@ impl<'a> BackupJob<'a> {
         let hold_clock = HoldClock::without_peers(Arc::new(clock));
         let hold = match first_expiry(self.retain_s, &hold_clock).await {
             Some(until) => {
-                Some(holds::put(&kv, self.reason(), until, runtime).await.or_outcome(NO_HOLD)?)
+                let put = holds::put(&kv, self.first_reason(), until, runtime).await;
+                Some(put.or_outcome(NO_HOLD)?)
             }
             None => None,
         };
@@ -226,7 +229,8 @@ impl<'a> BackupJob<'a> {
             }
             (Some(hold), Ok(_)) => {
                 let until = hold_clock.after(Duration::from_secs(self.retain_s)).await;
-                holds::end_at(&kv, hold, until, runtime).await.or_outcome(HOLD_ENDS_LATE)?;
+                let amended = holds::amend(&kv, hold, self.reason(), until, runtime).await;
+                amended.or_outcome(HOLD_ENDS_LATE)?;
             }
         }
         let written = written?;
@@ -250,6 +254,11 @@ impl<'a> BackupJob<'a> {
 
     fn reason(&self) -> String {
         format!("backup {}", self.location())
+    }
+
+    /// The hold keeps this reason if the backup is killed. The backup's own copy of the hold has it too.
+    fn first_reason(&self) -> String {
+        format!("{} (begun, and not known to be complete)", self.reason())
     }
 
     fn summary(&self, written: Summary, hold: Option<u64>) -> BackupSummary {

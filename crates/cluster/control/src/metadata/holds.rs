@@ -146,15 +146,17 @@ pub(super) async fn put(
     Ok(id)
 }
 
-/// Changes the expiry of a hold in a stopped store.
-pub(super) async fn end_at(
+/// Changes the reason and the expiry of a hold in a stopped store.
+pub(super) async fn amend(
     kv: &Arc<dyn Kv>,
     id: u64,
+    reason: String,
     until: UnixMillis,
     runtime: &Runtime,
 ) -> Result<(), MetadataError> {
     let found = kv.get(&hold::key(id)).await?.ok_or(MetadataError::HoldRemoved)?;
-    let hold = Hold { until_ms: until, ..Hold::decode(&found.value).map_err(Failure::from)? };
+    let former = Hold::decode(&found.value).map_err(Failure::from)?;
+    let hold = Hold { reason, until_ms: until, ..former };
     let mut batch = Batch::default();
     batch.unchanged(hold::key(id), Some(found.revision)).put(hold::key(id), hold.encode());
     commit_alone(kv.clone(), runtime.clone(), batch).await?;

@@ -84,14 +84,19 @@ impl Engine {
         Ok(holds)
     }
 
-    /// Gives a hold another end. Whether it is still there.
+    /// Gives a hold another reason and end. Returns whether it still exists.
     ///
     /// # Errors
-    /// [`Failure`]; after [`Failure::Unknown`] it ends at the one time or the other.
+    /// [`Failure`]; after [`Failure::Unknown`] it has either the former values or the new ones.
     #[runtime::boxed]
-    pub async fn end_hold_at(&self, id: u64, until: UnixMillis) -> Result<bool, Failure> {
+    pub async fn amend_hold(
+        &self,
+        id: u64,
+        reason: String,
+        until: UnixMillis,
+    ) -> Result<bool, Failure> {
         let Some(found) = self.inner.kv.get(&hold::key(id)).await? else { return Ok(false) };
-        let hold = Hold { until_ms: until, ..Hold::decode(&found.value)? };
+        let hold = Hold { reason, until_ms: until, ..Hold::decode(&found.value)? };
         let mut batch = Batch::default();
         batch.unchanged(hold::key(id), Some(found.revision)).put(hold::key(id), hold.encode());
         // Nobody changes holds but to remove them.

@@ -197,8 +197,11 @@ async fn what_died_holds_nothing() {
     let holds = world.engine.holds().await.expect("holds");
     assert_eq!(holds.iter().map(|(id, _)| *id).collect::<Vec<_>>(), [lives.get()]);
     let until = UnixMillis(9);
-    assert!(world.engine.end_hold_at(lives.get(), until).await.expect("answers"));
-    assert_eq!(world.engine.holds().await.expect("holds")[0].1.until_ms, until);
+    let amended = world.engine.amend_hold(lives.get(), "finished".to_owned(), until).await;
+    assert!(amended.expect("answers"));
+    let (_, hold) = &world.engine.holds().await.expect("holds")[0];
+    assert_eq!(hold.reason, "finished");
+    assert_eq!(hold.until_ms, until);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -392,7 +392,8 @@ async fn holds_hold_and_end() {
     assert_eq!(world.engine.drop_ended_holds().await.expect("removed"), 1);
     let holds = world.engine.holds().await.expect("holds");
     assert!(holds.len() == 1 && holds[0].0 == first);
-    assert!(!world.engine.end_hold_at(over, far).await.expect("answers"), "it has gone");
+    let amended = world.engine.amend_hold(over, String::new(), far).await;
+    assert!(!amended.expect("answers"), "it has gone");
     collect(&world.engine).await;
     assert_eq!(shards(&world).await, 10);
     world.engine.remove_hold(first).await.expect("removed");
