@@ -91,6 +91,12 @@ fn a_cluster_of_format_4_rolls_back_and_is_finalized() {
 }
 
 #[test]
+fn tokens_queues_and_copies_outlast_an_upgrade_and_its_rollback() {
+    soak::needs!(Python);
+    conformance::run_model("suites.operate.mixed_requests", &[]);
+}
+
+#[test]
 fn the_voters_keep_their_majority_when_one_of_two_dead_drives_is_removed_at_once() {
     soak::needs!(Python);
     play_steps("6", "remove_too_many_drives");
