@@ -59,9 +59,9 @@ impl Reply {
         self.body = ReplyBody::Bytes(document.into());
     }
 
-    /// Sets a header; text that cannot be one is left out.
+    /// Sets a header, in UTF-8; text that cannot be one is left out.
     pub(crate) fn set(&mut self, name: HeaderName, value: &str) {
-        if let Ok(value) = HeaderValue::from_str(value) {
+        if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
             self.headers.insert(name, value);
         }
     }

@@ -161,7 +161,7 @@ impl FaceCall<'_> {
     }
 
     pub(crate) fn header(self, name: &'static str, value: &str) -> Self {
-        Self { request: self.request.header(name, value), ..self }
+        Self { request: self.request.header(name, value.as_bytes()), ..self }
     }
 
     pub(crate) fn exact(self, request: ExactRequest) -> Self {

@@ -270,7 +270,7 @@ impl VariableReader {
     fn headers(&self) -> Result<HeaderMap, TracesRefused> {
         let Some(given) = self.of_exporter("HEADERS") else { return Ok(HeaderMap::new()) };
         let header = |(name, value): (String, String)| {
-            let mut value = HeaderValue::try_from(value).ok()?;
+            let mut value = HeaderValue::from_bytes(value.as_bytes()).ok()?;
             value.set_sensitive(true);
             Some((HeaderName::try_from(name).ok()?, value))
         };
@@ -404,12 +404,13 @@ mod tests {
         let options = options(
             "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT=http://own:1 \
              OTEL_EXPORTER_OTLP_PROTOCOL=grpc OTEL_EXPORTER_OTLP_TRACES_PROTOCOL=http/protobuf \
-             OTEL_EXPORTER_OTLP_HEADERS=a=b OTEL_EXPORTER_OTLP_TRACES_HEADERS=Authorization=Basic%20hunter2==,c=d \
+             OTEL_EXPORTER_OTLP_HEADERS=a=b OTEL_EXPORTER_OTLP_TRACES_HEADERS=Authorization=Basic%20hunter2==,c=%C3%A4 \
              OTEL_EXPORTER_OTLP_TIMEOUT=1 OTEL_EXPORTER_OTLP_TRACES_TIMEOUT=2500 \
              OTEL_EXPORTER_OTLP_COMPRESSION=gzip OTEL_EXPORTER_OTLP_CERTIFICATE=/ca.pem",
         );
         assert_eq!(options.endpoint.to_string(), "http://own:1/");
         assert_eq!(options.headers["authorization"], "Basic hunter2==");
+        assert_eq!(options.headers["c"], "ä");
         assert_eq!(options.headers.len(), 2);
         assert_eq!(options.timeout, Duration::from_millis(2500));
         assert!(options.is_compressed && !format!("{options:?}").contains("hunter2"));

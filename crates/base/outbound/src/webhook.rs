@@ -162,7 +162,7 @@ impl WebhookMessage {
 impl BearerToken {
     /// A token that never changes; `None` if it is not one line.
     pub fn fixed(token: &str) -> Option<Self> {
-        let mut value = HeaderValue::from_str(&format!("{BEARER}{token}")).ok()?;
+        let mut value = HeaderValue::from_bytes(format!("{BEARER}{token}").as_bytes()).ok()?;
         value.set_sensitive(true);
         Some(Self(TokenSource::Fixed(value)))
     }

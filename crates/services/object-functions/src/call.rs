@@ -83,8 +83,8 @@ impl ObjectFunctions {
         echo: &[String; 2],
     ) -> Result<FunctionReply, String> {
         let url = secrets.url.parse::<TargetUrl>().map_err(|error| error.to_string())?;
-        // The registry validated the token when it stored the function.
-        let token = secrets.token.as_deref().and_then(BearerToken::fixed);
+        let usable = |text| BearerToken::fixed(text).ok_or("its token is not one line");
+        let token = secrets.token.as_deref().map(usable).transpose()?;
         let sender = WebhookSender::new(self.client.clone(), url, "application/json", token);
         let reply = sender.exchange(WebhookMessage::new(event), SILENCE_MAX).await;
         let (head, body) = reply.map_err(|error| error.to_string())?.into_parts();

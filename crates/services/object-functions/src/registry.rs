@@ -1,8 +1,8 @@
 //! `/functions/ACCOUNT/NAME`. It needs format 3.
 
-use http::HeaderValue;
 use kv::control::{self, FORMAT_VERSION, FUNCTION};
 use kv::{Batch, Key, KvError, Write, commit_known, transact};
+use outbound::webhook::BearerToken;
 use outbound::{OutboundError, TargetUrl};
 use serde::{Deserialize, Serialize};
 use tenancy::site::{RecordOwner, admit_change};
@@ -103,7 +103,7 @@ impl ObjectFunctions {
         }
         let encoded = control::encode(&secrets)?;
         if encoded.len() > SECRETS_MAX_BYTES
-            || secrets.token.as_ref().is_some_and(|it| HeaderValue::from_str(it).is_err())
+            || secrets.token.as_ref().is_some_and(|it| BearerToken::fixed(it).is_none())
         {
             return Err(FunctionError::Invalid(
                 "the token is one line, and has at most 8 KiB with the URL",

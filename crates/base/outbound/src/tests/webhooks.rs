@@ -52,6 +52,7 @@ async fn a_message_has_its_type_its_token_and_its_own_headers() {
         assert!(request.lines().any(|line| line == header), "{request}");
     }
     assert!(BearerToken::fixed("two\nlines").is_none());
+    assert!(BearerToken::fixed("sésame").is_some(), "former releases have stored such tokens");
 }
 
 #[tokio::test]

@@ -140,6 +140,8 @@ class Forms(Shared):
         answer = self.post(self.form(success_action_redirect="https://app.example/done?a=1#top"))
         query = f"bucket={self.bucket}&key=in/a%20b.txt&etag=%22{md5(b'file')}%22"
         self.assertEqual((answer.status, answer.headers["location"]), (303, f"https://app.example/done?a=1&{query}#top"))
+        answer = self.post(self.form(success_action_redirect="https://app.example/über"))
+        self.assertEqual(answer.headers["location"].encode("latin-1").decode(), f"https://app.example/über?{query}")
 
     def test_a_refused_form_stores_nothing(self) -> None:
         guesser = boto(Identity(ROOT.key_id, "a guess", ROOT.region))
