@@ -93,7 +93,7 @@ impl StoredHeaders {
             content_language: latin1("content-language"),
             cache_control: latin1("cache-control"),
             expires: latin1("expires"),
-            website_redirect: latin1("x-amz-website-redirect-location"),
+            website_redirect: latin1(wire::REDIRECT),
             user: user.collect(),
         }
     }
@@ -163,7 +163,15 @@ impl StoredHeaders {
         let mut standard = wire::standard_headers(own).into_iter();
         let other_standard =
             standard.find(|(name, value)| !self.has_standard(name, value.as_deref()));
-        other.cloned().or(other_standard.map(|(name, _)| name.to_owned()))
+        let other_standard = other_standard.map(|(name, _)| name);
+        other.cloned().or(other_standard.or(self.other_redirect(own)).map(str::to_owned))
+    }
+
+    /// Some servers store no redirect, so only one that the target shows can differ.
+    fn other_redirect(&self, own: &ObjectHeaders) -> Option<&'static str> {
+        let stored = wire::redirect_header(&self.object_headers())?;
+        let sent = wire::redirect_header(own).unwrap_or_default();
+        (folded(stored.as_bytes()) != folded(sent.as_bytes())).then_some(wire::REDIRECT)
     }
 
     fn has_standard(&self, name: &str, own: Option<&[u8]>) -> bool {
@@ -247,6 +255,9 @@ mod tests {
         assert!(!stored(&[("content-type", "text/plain"), name]).has_headers(&own));
         assert!(!stored(&[html]).has_headers(&own));
         assert!(!stored(&[html, name, ("cache-control", "no-store")]).has_headers(&own));
+        let own = ObjectHeaders { website_redirect: Some("/new".to_owned()), ..own };
+        assert!(stored(&[html, name, (wire::REDIRECT, "/new")]).has_headers(&own));
+        assert!(!stored(&[html, name, (wire::REDIRECT, "/old")]).has_headers(&own));
     }
 
     #[test]

@@ -16,6 +16,7 @@ use crate::target::TargetKind;
 const NANOS_PER_MILLI: u64 = 1_000_000;
 /// The type that readers get for an object without one.
 pub(crate) const DEFAULT_TYPE: &str = "binary/octet-stream";
+pub(crate) const REDIRECT: &str = "x-amz-website-redirect-location";
 pub(super) const HOLD_DOCUMENT: &str = "<LegalHold><Status>ON</Status></LegalHold>";
 
 impl TargetKind {
@@ -84,10 +85,6 @@ pub(crate) fn with_stamp(request: S3Request, stamp: VersionStamp) -> S3Request {
 
 /// HTTP's headers of an object, in the bytes that a reader gets here: ISO-8859-1 if the text fits.
 pub(crate) fn standard_headers(headers: &ObjectHeaders) -> [(&'static str, Option<Vec<u8>>); 6] {
-    let bytes = |text: &str| {
-        let latin1: Option<Vec<u8>> = text.chars().map(|it| u8::try_from(it).ok()).collect();
-        latin1.unwrap_or_else(|| text.as_bytes().to_vec())
-    };
     [
         ("content-type", &headers.content_type),
         ("content-encoding", &headers.content_encoding),
@@ -96,7 +93,24 @@ pub(crate) fn standard_headers(headers: &ObjectHeaders) -> [(&'static str, Optio
         ("cache-control", &headers.cache_control),
         ("expires", &headers.expires),
     ]
-    .map(|(name, text)| (name, text.as_deref().map(bytes)))
+    .map(|(name, text)| (name, text.as_deref().map(header_bytes)))
+}
+
+fn header_bytes(text: &str) -> Vec<u8> {
+    let latin1: Option<Vec<u8>> = text.chars().map(|it| u8::try_from(it).ok()).collect();
+    latin1.unwrap_or_else(|| text.as_bytes().to_vec())
+}
+
+/// An object's redirect in the bytes that a reader gets here. A signature covers only UTF-8, so any other byte is
+/// escaped, which names the same place.
+pub(crate) fn redirect_header(headers: &ObjectHeaders) -> Option<String> {
+    let bytes = header_bytes(headers.website_redirect.as_deref()?);
+    let mut location = String::new();
+    for chunk in bytes.utf8_chunks() {
+        location.push_str(chunk.valid());
+        location.extend(chunk.invalid().iter().map(|byte| format!("%{byte:02X}")));
+    }
+    Some(location)
 }
 
 /// The headers of the user metadata that a target gets.
@@ -125,7 +139,7 @@ pub(crate) fn with_metadata(
     let (retention, facts) = (object.lock.retention, object.replication);
     let changed_at = |at: UnixMillis| (kind != TargetKind::S3 && at.0 > 0).then(|| date_text(at));
     let others = [
-        ("x-amz-website-redirect-location", headers.website_redirect.clone()),
+        (REDIRECT, redirect_header(headers)),
         ("x-amz-tagging", (!object.tags.is_empty()).then(|| tags_header(&object.tags))),
         ("x-amz-object-lock-mode", retention.map(|it| mode_name(it.mode).to_owned())),
         ("x-amz-object-lock-retain-until-date", retention.map(|it| date_text(it.until))),
@@ -168,4 +182,19 @@ pub(super) fn retention_document(retention: Retention) -> String {
     let mode = mode_name(retention.mode);
     let until = date_text(retention.until);
     format!("<Retention><Mode>{mode}</Mode><RetainUntilDate>{until}</RetainUntilDate></Retention>")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_redirect_keeps_the_bytes_that_its_writer_sent() {
+        let sent = |bytes: &[u8]| {
+            let stored = String::from_iter(bytes.iter().copied().map(char::from));
+            redirect_header(&ObjectHeaders { website_redirect: Some(stored), ..Default::default() })
+        };
+        assert_eq!(sent("/über/€".as_bytes()).as_deref(), Some("/über/€"));
+        assert_eq!(sent(b"/\xFCber").as_deref(), Some("/%FCber"));
+    }
 }
