@@ -364,7 +364,7 @@ impl Store {
     /// Removes a shard, durably; whether it was there.
     ///
     /// # Errors
-    /// `Io` when nobody can say whether it will still be there after a crash; `Away` when closed.
+    /// `Io` when it may still be there after a crash; `Away` when the drive is closed or gone.
     pub async fn delete(&self, id: ShardId) -> Result<bool, ShardError> {
         let find = move |core: &Core, wait| match core.segments.find(&id, wait) {
             // What was in a file that is gone is gone.
@@ -372,8 +372,15 @@ impl Store {
             found => Ok(found?.is_some()),
         };
         if !self.look(id, true, find).await? {
-            let was_there = self.in_pool(&self.core.writes, move |core| core.files.delete(&id));
-            if was_there.await? {
+            let remove = move |core: &Core| {
+                let was_there = core.files.delete(&id)?;
+                // The caller forgets an absent shard, so one that returns with its drive would stay.
+                if !was_there {
+                    core.drive.check_not_gone()?;
+                }
+                Ok(was_there)
+            };
+            if self.in_pool(&self.core.writes, remove).await? {
                 return Ok(true);
             }
         }

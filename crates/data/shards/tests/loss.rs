@@ -89,7 +89,7 @@ async fn the_mount_point_of_a_drive_that_vanishes_at_any_call_never_becomes_the_
 #[tokio::test]
 async fn a_drive_that_has_just_gone_calls_no_shard_missing() {
     for len in [4000, 2_000_000] {
-        for question in ["read", "presence", "list", "scrub"] {
+        for question in ["read", "presence", "list", "delete", "scrub"] {
             let disk = sim_drive(64 << 20, 1);
             let store = open(&disk, 1).expect("opened");
             let header = shard(1, 1, len);
@@ -107,6 +107,7 @@ async fn a_drive_that_has_just_gone_calls_no_shard_missing() {
                     store.presence(vec![header.id]).await.map(|it| it == [Presence::Whole])
                 }
                 "list" => store.list(None, 10).await.map(|headers| headers.len() == 1),
+                "delete" => store.delete(header.id).await,
                 _ => store.scrub(None, budget).await.map(|_| false),
             };
             // A file that is open may still answer.
