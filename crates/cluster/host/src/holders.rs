@@ -17,11 +17,6 @@ impl CopyHolders {
     pub fn has_copy_with(&self, staying: &[DriveId]) -> bool {
         self.is_off_the_drives || staying.iter().any(|it| self.drives.contains(it))
     }
-
-    /// Whether the machine would lose its last copy with `leaving`, if only the drives of `staying` remain.
-    pub fn depends_on(&self, leaving: DriveId, staying: &[DriveId]) -> bool {
-        self.drives.contains(&leaving) && !self.has_copy_with(staying)
-    }
 }
 
 #[cfg(test)]
@@ -32,13 +27,11 @@ mod tests {
     fn only_a_copy_that_stays_replaces_one_that_leaves() {
         let [old, removed, new] = [1, 2, 3].map(DriveId::new);
         let mut holders = CopyHolders { drives: vec![old, removed], is_off_the_drives: false };
-        assert!(holders.depends_on(old, &[new]));
-        assert!(!holders.depends_on(new, &[old]));
-        assert!(
-            !CopyHolders { is_off_the_drives: true, ..holders.clone() }.depends_on(old, &[new])
-        );
+        assert!(!holders.has_copy_with(&[new]));
+        assert!(holders.has_copy_with(&[old]));
+        assert!(CopyHolders { is_off_the_drives: true, ..holders.clone() }.has_copy_with(&[new]));
         assert!(!CopyHolders::default().has_copy_with(&[new]), "an unplugged drive may have it");
         holders.drives.push(new);
-        assert!(!holders.depends_on(old, &[new]));
+        assert!(holders.has_copy_with(&[new]));
     }
 }

@@ -70,8 +70,9 @@ pub enum LayoutChangeError {
     },
     /// The drive's machine has not shown that it could start without it.
     #[error(
-        "drive {0} may hold the only copy of its machine's identity or keyring, because that machine is offline or cannot \
-         write them to another drive. Nothing was changed: mend what `undercroft status` says and try again, or use --forced"
+        "drive {0} may hold the only copy of its machine's identity or keyring, because that machine is offline, lacks \
+         the keyring, or cannot write them to another drive. Nothing was changed: mend what `undercroft status` says \
+         and try again, or use --forced"
     )]
     HasMachineFiles(DriveId),
     /// No other machine has shown that it has the keyring.
@@ -225,10 +226,11 @@ async fn check_machine_files(control: &Control, leaving: DriveId) -> Result<(), 
         Some(_) => control.node_statuses().await.remove(&node),
         None => Some(control.node_status.status()),
     };
-    match status {
-        Some(status) if !status.depends_on(leaving, &staying) => Ok(()),
-        _ => Err(LayoutChangeError::HasMachineFiles(leaving)),
-    }
+    let has_keyring = control.keyring.keychain.has_keyring().await.map_err(Failure::from)?;
+    let keeps_all = status.is_some_and(|status| {
+        status.keeps_files_with(&staying) && (!has_keyring || status.keeps_keyring_with(&staying))
+    });
+    if keeps_all { Ok(()) } else { Err(LayoutChangeError::HasMachineFiles(leaving)) }
 }
 
 /// A machine that has just joined serves even if it could not fetch the keyring.

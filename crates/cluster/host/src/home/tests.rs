@@ -263,7 +263,8 @@ fn each_drive_that_has_the_files_has_the_restore_note() {
     let obstacle = machine.path("c/meta/restore.json.new");
     fs::create_dir(&obstacle).expect("made");
     files.spread().expect("copied");
-    assert!(files.holders().depends_on(DriveId::new(1), &[DriveId::new(3)]));
+    assert!(files.holders().has_copy_with(&[DriveId::new(1)]));
+    assert!(!files.holders().has_copy_with(&[DriveId::new(3)]));
 
     fs::remove_dir(obstacle).expect("removed");
     files.spread().expect("copied");
@@ -358,11 +359,12 @@ fn a_failed_copy_is_reported_until_it_succeeds() {
     files.put(KEYS, "a secret").expect("the other drives take it");
     let failed: Vec<_> = files.failures().into_iter().map(|(dir, _)| dir).collect();
     assert_eq!(failed, [machine.path("b/meta")]);
-    assert!(files.holders().depends_on(DriveId::new(1), &[DriveId::new(2)]));
+    assert!(files.holders().has_copy_with(&[DriveId::new(1)]));
+    assert!(!files.holders().has_copy_with(&[DriveId::new(2)]));
     fs::remove_dir(obstacle).expect("removed");
     files.spread().expect("copied");
     assert!(files.failures().is_empty());
-    assert!(!files.holders().depends_on(DriveId::new(1), &[DriveId::new(2)]));
+    assert!(files.holders().has_copy_with(&[DriveId::new(2)]));
 }
 
 #[test]

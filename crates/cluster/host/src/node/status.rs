@@ -141,11 +141,14 @@ impl NodeStatus {
         self.has_duty || self.ranges > 0
     }
 
-    /// Whether the node would lose its files or its keyring with `leaving`, if only the drives of `staying` remain.
-    pub fn depends_on(&self, leaving: DriveId, staying: &[DriveId]) -> bool {
-        // A drive that is away is listed as no holder, although it may have the only copy. A keyring may not exist yet.
-        self.file_holders.iter().any(|holders| !holders.has_copy_with(staying))
-            || self.keyring_holders.iter().any(|holders| holders.depends_on(leaving, staying))
+    /// Whether the node keeps its own files if only the drives of `staying` remain.
+    pub fn keeps_files_with(&self, staying: &[DriveId]) -> bool {
+        self.file_holders.iter().all(|holders| holders.has_copy_with(staying))
+    }
+
+    /// The same for its keyring. A node that lacks it lists no holder, although an offline drive may have the only copy.
+    pub fn keeps_keyring_with(&self, staying: &[DriveId]) -> bool {
+        self.keyring_holders.iter().all(|holders| holders.has_copy_with(staying))
     }
 }
 
