@@ -232,6 +232,11 @@ fn the_only_drive_of_a_founder_returns_to_its_snapshot_while_it_reaches_the_othe
 }
 
 #[test]
+fn a_founder_returns_to_its_snapshot_only_when_the_others_have_restarted() {
+    replay(300028);
+}
+
+#[test]
 fn a_late_call_of_a_killed_start_does_not_stop_collection() {
     replay(200124);
 }
@@ -244,6 +249,16 @@ fn health_names_a_machine_whose_server_has_joined_again_on_an_empty_disk() {
 #[test]
 fn the_mount_point_of_a_drive_that_leaves_during_the_start_does_not_become_the_drive() {
     replay(105432);
+}
+
+#[test]
+fn a_shard_that_is_deleted_while_its_drive_is_unmounted_goes_when_the_drive_returns() {
+    replay(300085);
+}
+
+#[test]
+fn a_server_that_lacks_the_keyring_keeps_the_offline_drive_that_has_it() {
+    replay(300105);
 }
 
 #[test]

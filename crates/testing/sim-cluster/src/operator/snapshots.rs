@@ -8,6 +8,8 @@ use sim_linux::{DiskId, DiskImage};
 use super::Operator;
 use crate::site::{Drive, Outage, Server};
 
+/// After the end of a fault, a start that it has doomed still fails, and the service manager pauses before the next.
+const RESTART_TIME: Duration = Duration::from_secs(7);
 /// The time in which a machine that has started on an old image meets the others.
 const MEETING_TIME: Duration = Duration::from_secs(10);
 /// A start that knows none of them says so after the deadline of its first read, and the operator then names one.
@@ -86,6 +88,10 @@ impl Operator<'_> {
     async fn roll_back(&self, server: &Server, needs_meeting: bool, restore: impl FnOnce()) {
         let site = self.site;
         let calm = if needs_meeting { Some(self.weather.freeze_when_calm().await) } else { None };
+        if needs_meeting {
+            let restarted_at = self.weather.changed_at() + RESTART_TIME;
+            site.sleep(restarted_at.saturating_sub(site.world.now())).await;
+        }
         site.had_rollback.set(true);
         self.note_destruction();
         restore();
