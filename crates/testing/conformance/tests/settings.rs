@@ -193,7 +193,7 @@ fn commands_find_the_only_server_and_refuse_to_choose_among_several() {
     );
     assert_refused(
         &run(&scratch, "status --data absent"),
-        &["no server is running here", "one runs with --data /"],
+        &["no server answers here", "one runs with --data /"],
     );
     let file = "[[nodes]]\nid = 1\nhost = 'a'\nport = 1\npath = 'absent'\n\
                 [[nodes]]\nid = 2\nhost = 'b'\nport = 1\npath = 'other'\n";

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use host::places::{BACKUPS, META_INSIDE};
-use kv::transfer::read_header;
+use kv::transfer::{PART_SUFFIX, read_header};
 use runtime::disk::Disk;
 use types::UnixMillis;
 
@@ -76,7 +76,17 @@ pub(super) fn beginning(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
 
 fn backup_names(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<String>> {
     let files = disk.list(dir)?.into_iter().filter(|entry| !entry.is_dir);
-    Ok(files.map(|entry| entry.name).filter(|name| BackupForm::of_name(name).is_some()).collect())
+    let is_backup = |name: &String| {
+        BackupForm::of_name(name).is_some()
+            || (!name.ends_with(PART_SUFFIX) && begins_as_backup(disk, &dir.join(name)))
+    };
+    Ok(files.map(|entry| entry.name).filter(is_backup).collect())
+}
+
+/// `meta backup` takes any name, and to pass over its file would restore an older one.
+fn begins_as_backup(disk: &dyn Disk, path: &Path) -> bool {
+    // A pipe has no length, and opening it would wait for a writer.
+    disk.stamp(path).is_ok_and(|file| file.len > 0) && of_header(disk, path).is_ok()
 }
 
 /// The numbers order these, so a backup never counts as older than its predecessor, whatever the clock said.
@@ -118,7 +128,9 @@ impl Choice {
             newest_of_each.join(", ")
         );
         let newest = candidates.pop().with_context(|| {
-            format!("{place} has no backup: its name would end in .backup or .backup.enc")
+            format!(
+                "{place} has no backup. The default backups lie on only one of a machine's drives"
+            )
         })?;
         let next_older = candidates.pop().map(|candidate| candidate.location);
         Ok(Self { newest: newest.location, cluster: newest.cluster, next_older })

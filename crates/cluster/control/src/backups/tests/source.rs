@@ -98,6 +98,11 @@ async fn a_directory_is_ordered_by_numbers_and_dates_and_has_one_cluster() {
     store.clock.jump_wall_ms(2 * YEAR_MS);
     store.back_up_by_hand("c1", "/backups/a.backup").await;
     assert_eq!(store.fetch("/backups", None).await.expect("fetched").origin, "/backups/a.backup");
+    store.clock.jump_wall_ms(1000);
+    store.back_up_by_hand("c1", "/backups/any-name").await;
+    store.clock.jump_wall_ms(1000);
+    store.back_up_by_hand("c1", "/backups/unfinished.part").await;
+    assert_eq!(store.fetch("/backups", None).await.expect("fetched").origin, "/backups/any-name");
     store.back_up_by_hand("c2", "/backups/b.backup").await;
     assert!(store.refusal("/backups", None).await.contains("several clusters"));
     store.disk.corrupt(Path::new("/backups/b.backup"), 30, 1);
