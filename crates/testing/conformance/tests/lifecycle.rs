@@ -117,6 +117,26 @@ fn a_disk_that_is_not_mounted_is_no_place_for_a_drive() {
 }
 
 #[test]
+fn a_disk_that_is_not_mounted_is_no_place_for_a_backup_or_the_keyring() {
+    let scratch = Scratch::new();
+    let disk = scratch.folder("safe");
+    let fstab = format!("/dev/a-disk {} ext4 defaults 0 2\n", disk.display());
+    let launch = Launch::serve(&scratch, &["a"]).arg(format!("--backup-dir={}", disk.display()));
+    let Some(launch) = launch.with_fstab(&scratch, &fstab) else { return };
+    let server = started(&launch);
+    server.await_log("nothing is mounted at");
+    conformance::undercroft(&scratch, &["meta", "backup", "safe/by-hand", "--meta=meta"])
+        .refused("nothing is mounted at");
+    let save = Launch::bare(&scratch).arg("key").arg("save").arg("safe/keyring").arg("--meta=meta");
+    let Err(refused) = save.with_fstab(&scratch, &fstab).expect("as before").start() else {
+        panic!("it is no server")
+    };
+    assert!(refused.said.contains("nothing is mounted at"), "{}", refused.said);
+    server.stop();
+    assert_eq!(std::fs::read_dir(&disk).expect("a folder").count(), 0, "something was made in it");
+}
+
+#[test]
 fn a_second_process_is_refused_and_does_no_harm() {
     soak::needs!(Python);
     let scratch = Scratch::new();

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, ensure};
 use clap::Args;
 use control::keyring_copy::{ConfirmKeyringCopy, ExportKeyring, KeyringText, SavedKeyring};
-use host::cluster::mount_of;
+use host::cluster::{mount_of, require_mounted};
 use host::keyring;
 use runtime::disk::RealDisk;
 
@@ -59,6 +59,7 @@ impl SaveArgs {
 /// Follows links, because a link to the original is no copy. A missing directory may be an unmounted disk.
 fn resolved(file: &Path) -> anyhow::Result<PathBuf> {
     let file = absolute(file)?;
+    require_mounted(&RealDisk, &file).context("no copy was saved")?;
     let (dir, name) = file.parent().zip(file.file_name()).context("name a file for the copy")?;
     let resolved = file.canonicalize().or_else(|_| dir.canonicalize().map(|dir| dir.join(name)));
     resolved.with_context(|| format!("cannot use the directory {}", dir.display()))

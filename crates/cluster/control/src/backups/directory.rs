@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use bytes::Bytes;
+use host::cluster::require_mounted;
 use kv::transfer::{BackupFile, PART_SUFFIX, Sink, read_header};
 use runtime::Clock;
 use runtime::disk::Lock;
@@ -40,6 +41,7 @@ impl BackupDirectory {
     pub(super) async fn open(writer: BackupWriter, path: PathBuf) -> io::Result<Option<Self>> {
         detached(move || {
             let BackupWriter { disk, cluster, .. } = &writer;
+            require_mounted(&**disk, &path)?;
             disk.create_dir_all(&path)?;
             let lock = match disk.lock(&path.join(format!(".undercroft-{cluster}-lock"))) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(None),

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use host::cluster::AtRest;
+use host::cluster::{AtRest, require_mounted};
 use host::records::commit_alone;
 use kv::transfer::{OnProgress, Sink, Summary, backup_file, backup_stream};
 use kv::{Batch, Kv, KvError};
@@ -30,7 +30,7 @@ const WRITING_MAX_S: u64 = 24 * 3600;
 
 const NO_HOLD: &str =
     "no backup was made, because its hold cannot be recorded (--retain 0 makes one without a hold)";
-const NO_BACKUP: &str = "no backup was made, and no file of that name";
+const NO_BACKUP: &str = "no backup was made";
 const NO_STREAM: &str = "no backup was made, so discard the output";
 const HOLD_ENDS_LATE: &str =
     "the backup was made, but its hold may end up to a day late: see `undercroft meta holds`";
@@ -139,9 +139,13 @@ impl BackupTarget<'_> {
         progress: OnProgress<'_>,
     ) -> Result<Summary, MetadataError> {
         match self {
-            Self::File(path) => backup_file(kv, cluster, now, disk.clone(), path, progress)
-                .await
-                .or_outcome(NO_BACKUP),
+            Self::File(path) => {
+                let mounted = runtime::off_the_runtime(|| require_mounted(&**disk, path));
+                mounted.map_err(anyhow::Error::from).or_outcome(NO_BACKUP)?;
+                backup_file(kv, cluster, now, disk.clone(), path, progress)
+                    .await
+                    .or_outcome(NO_BACKUP)
+            }
             Self::Stream(sink) => {
                 backup_stream(kv, cluster, now, *sink, progress).await.or_outcome(NO_STREAM)
             }

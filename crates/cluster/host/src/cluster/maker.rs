@@ -14,7 +14,7 @@ use types::{DriveId, NodeId, RefillId};
 
 use super::mounts;
 use super::remade::Remade;
-use super::survey::{Found, look_at, not_mounted};
+use super::survey::{Found, look_at};
 use crate::detached::on_thread;
 use crate::devices::OpenedDevices;
 use crate::home::MachineFiles;
@@ -130,10 +130,8 @@ impl Maker {
     }
 
     fn check_mounted(&self, path: &Path) -> Result<(), OpenError> {
-        match mounts::unmounted(&*self.disk, path) {
-            Some(point) => Err(unwritten(path, not_mounted(&point))),
-            None => Ok(()),
-        }
+        mounts::require_mounted(&*self.disk, path)
+            .map_err(|error| unwritten(path, error.to_string()))
     }
 
     fn new_refill(&self) -> RefillId {

@@ -1,7 +1,8 @@
 //! Where file systems are mounted, and where they should be: an empty directory that `/etc/fstab` lists and where nothing is
-//! mounted is no place for a new drive, for that would fill the file system above it.
+//! mounted is no place for a new drive or a backup, for that would land on the file system above it.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use runtime::disk::Disk;
@@ -84,11 +85,21 @@ fn innermost_mount(mounted: &str, path: &Path) -> Option<MountEntry> {
 
 /// The mount point at or above `path` that is listed and where nothing is mounted; `None` also where the system does not
 /// say.
-pub(super) fn unmounted(disk: &dyn Disk, path: &Path) -> Option<PathBuf> {
+fn unmounted(disk: &dyn Disk, path: &Path) -> Option<PathBuf> {
     let path = std::path::absolute(path).ok()?;
     let listed = read(disk, Path::new(TABLE)).ok()?;
     let mounted = read(disk, Path::new(MOUNTED)).ok()?;
     missing_mount(&listed, &mounted, &path)
+}
+
+/// Refuses a `path` whose disk is not mounted, because a file there would land on the file system above it. Blocks.
+///
+/// # Errors
+/// With the mount point.
+pub fn require_mounted(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+    let Some(point) = unmounted(disk, path) else { return Ok(()) };
+    let point = point.display();
+    Err(io::Error::other(format!("nothing is mounted at {point}, though /etc/fstab lists it")))
 }
 
 /// [`disk_of`] the file system of `path`; `None` where the system does not say.

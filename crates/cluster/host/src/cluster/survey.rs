@@ -115,9 +115,9 @@ pub fn look_at(disk: &Arc<dyn Disk>, path: &Path) -> Found {
         Ok(None) => match list(&**disk, path) {
             Ok(names) => match names.into_iter().find(|name| !is_harmless(name)) {
                 Some(name) => Found::Other(name),
-                None => match mounts::unmounted(&**disk, path) {
-                    Some(point) => Found::Unreadable(not_mounted(&point)),
-                    None => Found::Empty,
+                None => match mounts::require_mounted(&**disk, path) {
+                    Err(error) => Found::Unreadable(error.to_string()),
+                    Ok(()) => Found::Empty,
                 },
             },
             Err(error) => Found::Unreadable(error.to_string()),
@@ -128,10 +128,6 @@ pub fn look_at(disk: &Arc<dyn Disk>, path: &Path) -> Found {
 
 fn is_harmless(name: &str) -> bool {
     HARMLESS.contains(&name) || shards::is_system_entry(name)
-}
-
-pub(super) fn not_mounted(point: &Path) -> String {
-    format!("nothing is mounted at {}, though /etc/fstab lists it", point.display())
 }
 
 /// Names in a directory; none when it is not there.
