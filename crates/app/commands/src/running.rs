@@ -19,6 +19,10 @@ use crate::places::{DEV_DIR, absolute};
 pub(crate) const HOW_TO_NAME: &str =
     "name the store with --data, --meta, --dir or --config, or in the settings file";
 
+/// A server opens its control socket and registers itself only when it serves.
+pub(crate) const STILL_STARTING: &str = "A server that is starting, or waits for other machines, answers no command \
+    yet: see its log";
+
 /// A directory that takes longer counts as hanging, and the next one is tried.
 const PROBE_PATIENCE: Duration = Duration::from_secs(3);
 
@@ -80,7 +84,8 @@ pub fn local_servers() -> Vec<LocalServer> {
 /// When no server runs, or several.
 pub fn only_server() -> anyhow::Result<LocalServer> {
     let found = only(local_servers(), LocalServer::store_flag)?;
-    Ok(found.ok_or_else(|| refusal(format!("found no running server: {HOW_TO_NAME}")))?)
+    let none = || refusal(format!("found no running server: {HOW_TO_NAME}. {STILL_STARTING}"));
+    Ok(found.ok_or_else(none)?)
 }
 
 /// The drive that `--data` means. In MinIO's dialect, a drive lies in a folder of its volume.

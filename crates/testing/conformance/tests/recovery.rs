@@ -129,6 +129,41 @@ fn a_restore_adopts_the_shards_of_replaced_and_drained_drives() {
     assert_eq!(run(&["meta", "verify"]).json()["status"], "clean");
 }
 
+/// Runs `work` while the machine's server waits for the others, and kills the server then.
+fn while_it_waits(machine: &Machine, work: impl Fn(&dyn Fn() -> String)) {
+    let path = machine.home.path().join("waiting.log");
+    let launch = machine.launch.clone().arg(format!("--log-to={}", path.display()));
+    let log = || std::fs::read_to_string(&path).unwrap_or_default();
+    let has_worked = || log().contains("waiting for other machines").then(|| work(&log)).is_some();
+    assert!(launch.start_and_kill_when(LIMIT, has_worked), "{}", log());
+}
+
+#[test]
+fn a_server_that_waits_for_its_quorum_never_ignores_a_restore() {
+    soak::needs!(Python);
+    let ([first, second, third], mut servers, file) = backed_up_cluster();
+    let without_replica = first.invite(Place::Here);
+    servers.push(without_replica.start());
+    without_replica.await_settled(3, 4);
+    objects(&servers[0], "put", "later");
+    drop(servers);
+
+    while_it_waits(&first, |_| {
+        first.try_ask(&["status"]).refused("waits for other machines");
+        restore(&first, &[&file]).refused("stop it first. Nothing was changed");
+        restore(&first, &["--force-from", "drive"]).refused("stop it first. Nothing was changed");
+    });
+    while_it_waits(&without_replica, |log| {
+        restore(&without_replica, &[&file]).succeeded();
+        until("it starts again", || log().contains("the restore waits for machines"));
+    });
+    let mut servers = start_all(&[&first, &second, &third, &without_replica]);
+    until("it follows the restore", || {
+        first.try_ask(&["status"]).stdout.contains("meta reconcile")
+    });
+    objects(&servers.remove(3), "absent", "later");
+}
+
 #[test]
 fn a_restore_fences_the_former_majority_that_started_first() {
     soak::needs!(Python);

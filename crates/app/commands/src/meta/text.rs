@@ -148,7 +148,7 @@ impl Render for Restored {
         self.put_aside.iter().try_for_each(|path| writeln!(out, "Former metadata: {path}"))?;
         out.write_str(
             "Next: start every machine, restore your copy of keyring.json if `undercroft status` asks for it, and run \
-             `undercroft meta verify`. The shards of later writes stay until you run `undercroft meta reconcile`.\n",
+             `undercroft recover`, then `undercroft meta verify`. The shards of later writes stay until you run `undercroft meta reconcile`.\n",
         )
     }
 }

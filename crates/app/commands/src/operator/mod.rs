@@ -250,11 +250,13 @@ impl CallArgs {
             let others: String =
                 others.map(|server| format!("; one runs with {}", server.store_flag())).collect();
             let fault = certificate_fault_at_rest(&RealDisk, meta, RealClock::new().now());
-            let fault = fault.map(|fault| {
-                format!(". A server that waits for its peers has none yet. Also, {fault}; {CERTIFICATE_ADVICE}")
-            });
+            let fault = fault.map(|fault| format!(". Also, {fault}; {CERTIFICATE_ADVICE}"));
             let fault = fault.unwrap_or_default();
-            format!("no server is running here: {} has no control socket{others}{fault}", meta.display())
+            let meta = meta.display();
+            format!(
+                "no server answers here: {meta} has no control socket{others}. {}{fault}",
+                running::STILL_STARTING
+            )
         })
     }
 }

@@ -27,7 +27,7 @@ use api_admin::MetricsHandle;
 use control::metadata::CHANGES_WAIT;
 use futures::future::OptionFuture;
 use host::clock;
-use host::cluster::{CLOSE_DEADLINE, Cluster, Opener, Places, ReplicaAppeared};
+use host::cluster::{CLOSE_DEADLINE, Cluster, Opener, Places, StartOutdated};
 use host::ephemeral;
 use host::farewell::Farewell;
 use host::forming::ClusterForming;
@@ -82,7 +82,7 @@ pub(crate) async fn run(
     let needs_restart = |cause: &anyhow::Error| {
         cause.is::<CutOff>()
             || cause.is::<Superseded>()
-            || cause.is::<ReplicaAppeared>()
+            || cause.is::<StartOutdated>()
             || cause.is::<QuorumLost>()
     };
     served.map_err(|cause| match needs_restart(&cause) {

@@ -105,7 +105,7 @@ async fn copy_stopped(
     if let Some(to) = &wishes.url {
         check_target(&*source.kv(), to).await?;
     }
-    let remake = Remake::begin(&place.disk, &place.mode, &place.meta)?;
+    let remake = Remake::lock_drives(&place.disk, &place.mode, &place.meta)?;
     remake.check_cluster(&cluster)?;
     let is_node = require_alone(source).await?;
     let mut target =

@@ -50,7 +50,7 @@ pub use crate::detached::on_thread;
 pub use machine_files::{CopyKeeper, metadata_directory};
 pub(crate) use maker::Maker;
 pub use maker::is_unverified;
-pub use mounts::{MountEntry, disk_of, mount_of};
+pub use mounts::{MountEntry, disk_of, mount_of, require_mounted};
 pub use offline::{
     AtRest, SNAPSHOT_LIFE, drive_dirs, metadata_at_rest, metadata_found, metadata_refusal,
     metadata_set_aside,
@@ -64,7 +64,7 @@ pub use single_store::SingleStore;
 pub use standing::ReplicaStanding;
 pub use survey::{Found, look_at};
 pub use takeover::DriveTakeover;
-pub use waiting::ReplicaAppeared;
+pub use waiting::StartOutdated;
 
 use crate::home::MachineFiles;
 use crate::metadata::cluster_move::refuse_if_left;

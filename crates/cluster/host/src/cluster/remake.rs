@@ -19,6 +19,7 @@ use super::refusal::Refusal;
 use super::standing::{ReplicaStanding, standing_of};
 use super::store::raft_place;
 use super::survey::{self, Seen};
+use super::takeover::lock_store;
 use super::{CLOSE_DEADLINE, cannot};
 use crate::home::HomeWitness;
 use crate::memory::MetadataMemory;
@@ -78,11 +79,28 @@ impl Target {
 }
 
 impl<'a> Remake<'a> {
-    /// Locks the drives of a cluster that is not running.
+    /// Locks the drives of a machine whose server is not running.
     ///
     /// # Errors
     /// When it is running, or a directory cannot be read.
     pub fn begin(disk: &'a Arc<dyn Disk>, mode: &Mode, meta: &'a Path) -> anyhow::Result<Self> {
+        let remake = Self::lock_drives(disk, mode, meta)?;
+        // A server that waits for its quorum has opened its replicas, but neither its drives nor its control socket.
+        for dir in remake.in_the_way() {
+            drop(lock_store(&**disk, &dir)?);
+        }
+        Ok(remake)
+    }
+
+    /// As [`Self::begin`], for the server's own start and for a caller that has the metadata open.
+    ///
+    /// # Errors
+    /// When another process has a drive open, or a directory cannot be read.
+    pub fn lock_drives(
+        disk: &'a Arc<dyn Disk>,
+        mode: &Mode,
+        meta: &'a Path,
+    ) -> anyhow::Result<Self> {
         let witness = HomeWitness::find(&**disk, meta);
         let seen = survey::look(disk, survey::slots(&**disk, mode, None)?);
         let at: Vec<_> = seen.iter().map(|s| (s.slot.path.as_path(), s.identity())).collect();

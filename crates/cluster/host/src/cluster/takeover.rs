@@ -214,7 +214,7 @@ impl OldDrives for DriveTakeover {
 }
 
 /// A replica that is too damaged to lock is put aside all the same.
-fn lock_store(disk: &dyn Disk, dir: &Path) -> anyhow::Result<Option<Box<dyn Lock>>> {
+pub(super) fn lock_store(disk: &dyn Disk, dir: &Path) -> anyhow::Result<Option<Box<dyn Lock>>> {
     match disk.lock(&dir.join("lock")) {
         Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => {
             bail!("a server uses {}: stop it first. Nothing was changed", dir.display())

@@ -181,7 +181,7 @@ impl RestoreFence {
         // A machine that waits keeps its drives locked, so that no command changes the note meanwhile.
         let remake = &*match locked {
             Some(remake) => remake,
-            None => locked.insert(Remake::begin(&opener.disk, opener.mode, opener.meta)?),
+            None => locked.insert(Remake::lock_drives(&opener.disk, opener.mode, opener.meta)?),
         };
         // A home that had gone before the drives were locked would take the marker in its mount point.
         if note.stage != RestoreStage::Applied {
