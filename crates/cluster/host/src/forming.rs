@@ -130,7 +130,7 @@ impl ClusterForming<'_> {
         let address = self.reach.listen();
         let listener = Listener::for_joining(address, self.runtime.clock.clone(), door).await;
         let listener = listener.with_context(|| {
-            format!("{address} cannot be used for other nodes; name another with --node-listen")
+            format!("{address} cannot be used for other nodes; correct --node-url, or add --node-listen with another address")
         })?;
         let formed = self.wait(secret, founder).await;
         listener.close(REQUEST_TIMEOUT).await;
@@ -327,7 +327,8 @@ pub fn check_empty(disk: &Arc<dyn Disk>, data: &[PathBuf], meta: &Path) -> anyho
     // A marker alone is what an attempt to join has left.
     if stores.collect::<std::io::Result<Vec<bool>>>()?.contains(&true) {
         bail!(
-            "{} has the metadata of a cluster of its own: a machine joins with nothing",
+            "{} has the metadata of a cluster of its own: a machine joins with nothing. If you need none of its data, \
+             empty its drives and that directory",
             meta.display()
         );
     }

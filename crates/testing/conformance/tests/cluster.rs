@@ -74,6 +74,9 @@ fn a_file_is_enough_to_start_a_cluster() {
         undercroft(&scratch, &[args, &["--data", "node-1", "--json"]].concat()).json()
     };
     let token = ask(&["token", "create"])["token"].as_str().expect("a token").to_owned();
+    let taken = ask(&["node", "show", "1"])["urls"][0].as_str().expect("a URL").to_owned();
+    let join = ["join", "--data", "other", "--node-url", &taken, "--token", &token];
+    undercroft(&scratch, &join).refused("another server answers at");
     let join = ["join", "--config", "cluster.toml", "--node", "2", "--token", &token];
     undercroft(&scratch, &join).succeeded();
     let second = started(&of_file("2"));

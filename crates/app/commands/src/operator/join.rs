@@ -8,7 +8,9 @@ use clap::Args;
 use host::cluster::{DriveTakeover, Found, look_at};
 use host::forming::check_empty;
 use host::node::{OldDrives, become_node};
+use host::recovery::answers_at;
 use membership::tokens::Token;
+use runtime::Runtime;
 use runtime::disk::{Disk, RealDisk};
 use tenancy::Secret;
 
@@ -61,6 +63,11 @@ pub fn join(args: JoinArgs) -> anyhow::Result<()> {
         None
     };
     let executor = process::single_thread()?;
+    anyhow::ensure!(
+        !executor.block_on(answers_at(&reach.url.to_string(), &Runtime::real())),
+        "another server answers at {}. Nothing was changed: give --node-url the address of this machine, and a free port",
+        reach.url
+    );
     let node =
         executor.block_on(become_node(&disk, &meta, &token, &reach, machine.id, takeover))?;
     println!(

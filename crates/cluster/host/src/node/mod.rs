@@ -334,7 +334,7 @@ impl Node {
         let (address, server) = (self.reach.listen(), self.services.server(&self.directory));
         let listener = Listener::bind(address, &tls, clock, Arc::new(server)).await;
         let listener = listener.with_context(|| {
-            format!("{address} cannot be used for other nodes; name another with --node-listen")
+            format!("{address} cannot be used for other nodes; correct --node-url, or add --node-listen with another address")
         })?;
         self.directory.show(tls);
         tracing::info!(node = %facts.node, url = %self.reach.url, "reached by other nodes");

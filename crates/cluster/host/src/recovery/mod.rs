@@ -14,4 +14,4 @@ mod origin;
 mod rules;
 
 pub use fence::{RestoreFence, Superseded};
-pub use origin::{RestoreOrigin, answering_machines, removed_machines};
+pub use origin::{RestoreOrigin, answering_machines, answers_at, removed_machines};

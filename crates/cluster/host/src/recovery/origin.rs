@@ -52,14 +52,20 @@ pub async fn answering_machines(
     machines: BTreeMap<NodeId, String>,
     runtime: &Runtime,
 ) -> Vec<String> {
-    // Every release answers an empty request to join, and that needs no certificate, which may be sealed.
     let probe = |(id, url): (NodeId, String)| async move {
-        let link = net::unverified_join_link(url.parse().ok()?, runtime.clock.clone()).ok()?;
-        let asked = exchange(&*link, b"{}".to_vec());
-        runtime::timeout(&*runtime.clock, PROBE_PATIENCE, asked).await?.ok()?;
-        Some(format!("{id} ({url})"))
+        answers_at(&url, runtime).await.then(|| format!("{id} ({url})"))
     };
     join_all(machines.into_iter().map(probe)).await.into_iter().flatten().collect()
+}
+
+/// Whether a machine serves at the node URL `url`.
+#[runtime::boxed]
+pub async fn answers_at<'a>(url: &'a str, runtime: &'a Runtime) -> bool {
+    let Ok(url) = url.parse() else { return false };
+    let Ok(link) = net::unverified_join_link(url, runtime.clock.clone()) else { return false };
+    // Every release answers an empty request to join, and that needs no certificate, which may be sealed.
+    let asked = exchange(&*link, b"{}".to_vec());
+    matches!(runtime::timeout(&*runtime.clock, PROBE_PATIENCE, asked).await, Some(Ok(_)))
 }
 
 impl RestoreOrigin {
