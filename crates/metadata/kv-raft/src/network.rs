@@ -1,6 +1,7 @@
 //! The consensus library's view of the transport, with the fence in between.
 //!
-//! The library never gives up a call, so each call has its time limit here.
+//! The library never gives up a call, so each call has its time limit here. A snapshot has none, because its time grows
+//! with the store: it ends when its line breaks or the library cancels it.
 
 use std::future::Future;
 use std::sync::Arc;

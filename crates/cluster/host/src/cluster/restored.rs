@@ -27,7 +27,7 @@ use crate::metadata::SessionOwner;
 use crate::metadata::restore_note::ClusterRestore;
 use crate::node::{everything, label_of};
 use crate::places::{META_INSIDE, Mode};
-use crate::records::read_layout;
+use crate::records::{ClusterRecord, read_layout, read_record};
 
 const LOOK_AGAIN: Duration = Duration::from_secs(5);
 
@@ -172,6 +172,13 @@ async fn changes(
         adoption.is_first_start = false;
         adoption.awaited.retain(|id| *id == STILL_TO_JOIN);
         adoption.awaited.extend(restore.iter().flat_map(|it| it.machines.keys().copied()));
+        // A schedule makes its first backup while the cluster still forms. The restored cluster must not wait again.
+        if let Some((record, revision)) = read_record(kv).await?
+            && !record.forming.is_empty()
+        {
+            let formed = ClusterRecord { forming: Vec::new(), ..record };
+            control::put(&mut batch, control::CLUSTER.key(&[])?, Some(revision), &formed)?;
+        }
     }
     control::put(&mut batch, switch_key(), Some(revision), &switch)?;
     let key = control::AUTHORITY.key(&[])?;

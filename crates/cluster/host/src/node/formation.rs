@@ -14,7 +14,7 @@ use membership::nodes::{self, Node as Recorded, NodeState};
 use net::NodeAddress;
 use placement::{Drive, FailureDomains};
 use runtime::Runtime;
-use types::{DriveId, Revision};
+use types::{DriveId, NodeId, Revision};
 
 use super::Node;
 use super::sync::ClusterSync;
@@ -115,6 +115,10 @@ impl ClusterSync {
             return Ok(None);
         }
         let (layout, _) = read_layout(kv).await?.context("the layout is gone")?;
+        // A machine that is down and one that joined meanwhile count as one, so the cluster would be ready too narrow.
+        if let Some(offline) = layout.stand_ins.keys().next() {
+            return Ok(Some(offline_machine(*offline)));
+        }
         let votes = |state| matches!(state, MemberState::Leader | MemberState::Follower);
         let voters = status.members.iter().filter(|member| votes(member.state));
         let voters: Vec<DriveId> = voters.map(|member| member.drive).collect();
@@ -123,13 +127,25 @@ impl ClusterSync {
         // A gateway need not know `--metadata-replicas`, so it leaves the decision to the others.
         let decides = layout.nodes().contains(&self.id);
         let undecided = || (!decides).then(|| "no machine with drives has confirmed it".to_owned());
-        Ok(missing_voters(&drives, wanted, &voters).or_else(undecided))
+        let Some(missing) = missing_voters(&drives, wanted, &voters) else {
+            return Ok(undecided());
+        };
+        let silent = self.node.directory.silent();
+        Ok(Some(match layout.nodes().into_iter().find(|id| silent.contains(id)) {
+            Some(offline) => format!("{missing}, and {}", offline_machine(offline)),
+            None => missing,
+        }))
     }
+}
+
+fn offline_machine(id: NodeId) -> String {
+    format!("machine {id} does not answer. Start it, or run `undercroft node remove {id} --forced`")
 }
 
 /// The `recorded` URLs. The first machine leaves out those that an operator has since removed from its own list.
 fn awaited_urls(recorded: &[String], own: &NodeAddress, listed: &[NodeAddress]) -> Vec<String> {
-    let is_first = listed.first() == Some(own);
+    let first = listed.first().map(ToString::to_string).or_else(|| recorded.first().cloned());
+    let is_first = first == Some(own.to_string());
     let is_listed = |url: &String| listed.iter().any(|it| it.to_string() == *url);
     recorded.iter().filter(|url| !is_first || is_listed(url)).cloned().collect()
 }
@@ -161,7 +177,6 @@ fn missing_voters(drives: &[&Drive], wanted: usize, voters: &[DriveId]) -> Optio
 mod tests {
     use kv::memory::Memory;
     use placement::{DriveRole, DriveTier};
-    use types::NodeId;
 
     use super::*;
     use crate::metadata::SessionOwner;
@@ -212,6 +227,7 @@ mod tests {
         assert_eq!(awaited_urls(&recorded, &all[0], &all[..2]), recorded[..2]);
         assert_eq!(awaited_urls(&recorded, &all[1], &all[..2]), recorded);
         assert_eq!(awaited_urls(&recorded, &all[1], &[]), recorded);
+        assert_eq!(awaited_urls(&recorded, &all[0], &[]), [""; 0]);
         assert_eq!(awaited_urls(&recorded[..2], &all[0], &all), recorded[..2]);
 
         let joined: BTreeSet<String> = recorded[..2].iter().cloned().collect();

@@ -37,7 +37,8 @@ class Forming(ProcessCase):
     def test_four_machines_form_replace_a_volume_and_stop_together(self) -> None:
         machines = self.prepare(compose_containers("four-nodes.yaml"))
         first, second, third, fourth = machines
-        self.form_with_a_late_machine(machines)
+        self.wait_for_a_late_machine(machines)
+        self.form_with_an_absent_machine(machines)
         first.s3().create_bucket(Bucket="kept")
         first.s3().put_object(Bucket="kept", Key="k", Body=CONTENT)
 
@@ -65,7 +66,7 @@ class Forming(ProcessCase):
         self.assertEqual(fourth.s3().get_object(Bucket="kept", Key="k")["Body"].read(), CONTENT)
         self.stop_in_time(*machines)
 
-    def form_with_a_late_machine(self, machines: list[Process]) -> None:
+    def wait_for_a_late_machine(self, machines: list[Process]) -> None:
         *early, late = machines
         first = early[0]
         # It proves to be empty, so the cluster is founded. It then ends, because it is too old for that cluster.
@@ -92,7 +93,22 @@ class Forming(ProcessCase):
             machine.start()
         self.until("the same after a crash", all_wait)
 
+    def form_with_an_absent_machine(self, machines: list[Process]) -> None:
+        """The late machine must not pass for the replacement of one that is down."""
+        first, _, absent, late = machines
+        absent.kill()
+
+        def is_down() -> bool:
+            nodes = json.loads(first.operate("node", "list", "--json").stdout or "[]")
+            return any(node["id"] == node_id(absent) and not node["is_up"] for node in nodes)
+
+        self.until("a machine that is down", is_down)
         late.start()
+        reason = f"machine {node_id(absent)} does not answer"
+        self.until("the wait for that machine", lambda: reason in awaited(first) and reason in awaited(late))
+        self.assertFalse(is_ready(first))
+
+        absent.start()
         for machine in machines:
             self.until("readiness", lambda machine=machine: is_ready(machine))
             self.assertEqual(shape(machine), (4, "3+1", 3))
