@@ -160,7 +160,9 @@ class GuideRun:
 
     def check_files(self) -> None:
         kept = sorted(self.reader.home.glob("undercroft*"))
-        assert [path.name for path in kept] == ["undercroft-keyring.json", "undercroft.backup"], kept
+        dated = sorted(self.reader.home.glob("undercroft-2*.backup"))
+        assert [path.name for path in kept if path not in dated] == ["undercroft-keyring.json", "undercroft.backup"], kept
+        assert (self.reader.home / "undercroft.backup").samefile(dated[-1]), kept
         for path in [*kept, self.reader.folder / ".env"]:
             assert path.stat().st_mode & 0o777 == 0o600, f"others may read {path}"
         in_checkout = {path.name for path in self.reader.checkout.rglob("*") if path.is_file()}
