@@ -36,11 +36,11 @@ impl Raft {
         handed.await.unwrap_or(false)
     }
 
-    /// Takes no more changes, and stops waiting for those under way if other processes have voters: those may have ended
+    /// Takes no more changes, and stops waiting for those under way if they may need other processes: those may have ended
     /// too, and closing would then wait for a quorum until each change's deadline. The outcome of an abandoned commit is
     /// unknown, as after a timeout. Only for a process that is about to end.
     pub fn abandon_proposals(&self) {
-        if self.shared.has_voters_elsewhere() {
+        if self.shared.has_voters_elsewhere() || !self.shared.knows_voters() {
             self.shared.queue.shut(Shut::Closed);
             self.shared.closed.send_replace(true);
         }
@@ -51,6 +51,11 @@ impl Shared {
     fn has_voters_elsewhere(&self) -> bool {
         let is_elsewhere = |id| self.replica(id).is_none();
         self.membership().is_some_and(|members| members.voter_ids().any(is_elsewhere))
+    }
+
+    /// A new replica knows none until its first entries arrive, but other processes already send it their changes.
+    fn knows_voters(&self) -> bool {
+        self.membership().is_some_and(|members| members.voter_ids().next().is_some())
     }
 
     /// The leader, if it is a replica of this process.

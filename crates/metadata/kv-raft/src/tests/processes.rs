@@ -248,6 +248,29 @@ async fn a_process_that_ends_hands_over_and_comes_back_as_a_follower() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_process_whose_new_replica_is_still_empty_ends_without_waiting_for_a_leader() {
+    let mut machines = Machines::begin_with(2, |options| {
+        options.deadline = Duration::from_secs(600);
+    })
+    .await;
+    machines.stop(0).await;
+    let last = machines.stores[1].clone();
+    until("it has an empty replica", async || {
+        last.shared.placement.lock().ordered.insert(machines.bed.place(1).drive);
+        !last.shared.open_replicas().is_empty()
+    })
+    .await;
+    let leave = async {
+        until("the commit waits", async || last.shared.queue.is_pending(id(1))).await;
+        last.abandon_proposals();
+        close(&last).await;
+    };
+    let (abandoned, ()) = tokio::join!(last.commit(id(1), put("/a", b"1")), leave);
+    let has_failed = matches!(abandoned, Ok(Outcome::Unknown) | Err(KvError::Unavailable(_)));
+    assert!(has_failed, "{abandoned:?}");
+}
+
 /// The deadline of a commit is far longer than [`close`] waits.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn the_last_process_to_end_waits_for_no_quorum_and_keeps_what_was_acknowledged() {
