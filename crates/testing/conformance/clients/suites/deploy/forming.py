@@ -95,14 +95,13 @@ class Forming(ProcessCase):
 
     def form_with_an_absent_machine(self, machines: list[Process]) -> None:
         """The late machine must not pass for the replacement of one that is down."""
-        first, _, absent, late = machines
-        absent.kill()
-
-        def is_down() -> bool:
-            nodes = json.loads(first.operate("node", "list", "--json").stdout or "[]")
-            return any(node["id"] == node_id(absent) and not node["is_up"] for node in nodes)
-
-        self.until("a machine that is down", is_down)
+        first, second, absent, late = machines
+        # After a restart, the others know at once that they do not hear it.
+        for machine in (absent, second, first):
+            machine.kill()
+        for machine in (first, second):
+            machine.start()
+        self.until("two machines that wait", lambda: all("it waits for" in awaited(it) for it in (first, second)))
         late.start()
         reason = f"machine {node_id(absent)} does not answer"
         self.until("the wait for that machine", lambda: reason in awaited(first) and reason in awaited(late))
