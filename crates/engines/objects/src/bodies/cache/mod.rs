@@ -147,7 +147,10 @@ impl ObjectCache {
     pub(crate) fn new(limit_bytes: usize, clock: Arc<dyn Clock>) -> Option<Arc<Self>> {
         let limit_bytes = Some(limit_bytes as u64).filter(|bytes| *bytes > 0)?;
         let capacity = Self::capacity(limit_bytes);
+        // A stripe becomes hot only if the library remembers its eviction. `note_miss` admits a loop over half of the cache,
+        // and the default history of just that size loses some of its stripes, which are then copied at every read.
         let options = OptionsBuilder::new()
+            .ghost_allocation(1.0)
             .shards((capacity / SHARD_MIN_BYTES / 2).clamp(1, 64) as usize)
             .estimated_items_capacity((capacity / (4 * ENTRY_MIN_BYTES)) as usize)
             .weight_capacity(capacity)
