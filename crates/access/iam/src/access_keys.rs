@@ -232,8 +232,8 @@ impl Transaction<'_> {
 
     /// The name of the calling user; `None` for root and operators.
     async fn own_name(&self, action: IamAction) -> IamResult<Option<String>> {
-        let Actor::Signed { principal, .. } = self.actor else { return Ok(None) };
-        match self.iam.gate.subject(principal).await.map(|subject| subject.kind) {
+        let Actor::Signed { principal, context, .. } = self.actor else { return Ok(None) };
+        match self.iam.gate.subject(principal, context.time).await.map(|subject| subject.kind) {
             Ok(SubjectKind::Root) => Ok(None),
             Ok(SubjectKind::User(user)) => Ok(Some(user.name)),
             Ok(_) => Err(IamError::Validation(

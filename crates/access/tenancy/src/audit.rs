@@ -28,12 +28,14 @@ pub struct AuditEvent<'a> {
 /// A rule that refuses a request without a decision of the gate, or after its allow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RefusingRule {
-    /// The caller is revoked or disabled, and the call needs no permission.
+    /// The caller is revoked, disabled or expired, and the call needs no permission.
     Revoked,
     /// The action would let a credential escape its policy or its expiry.
     LimitedKey,
     /// The action is for operators.
     NoOperator,
+    /// The resource belongs to this tenant, and no policy can grant the action to another.
+    OtherTenant(types::AccountId),
 }
 
 impl RefusingRule {
@@ -42,6 +44,7 @@ impl RefusingRule {
             Self::Revoked => "the key, user or role was revoked or disabled",
             Self::LimitedKey => "a key with limits cannot issue or change credentials",
             Self::NoOperator => "the caller is no operator",
+            Self::OtherTenant(_) => "no policy can grant this action to another tenant",
         })
     }
 }

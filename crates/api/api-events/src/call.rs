@@ -7,6 +7,7 @@ use events::{EventError, EventQueue, Events};
 use http::StatusCode;
 use serde_json::Value;
 use tenancy::action::{Action, Unconditional};
+use tenancy::audit::RefusingRule;
 use tenancy::metering::Resource;
 use tenancy::policy::KeyValues;
 use tenancy::{
@@ -56,13 +57,20 @@ impl EventCall<'_> {
         Ok(self.gate.authorize_request::<A>(requester, resource).await?.resource().owner)
     }
 
-    /// Refuses an account in a URL or an ARN that is not the caller's.
-    pub(crate) fn require_own(&self, account: &str) -> ApiResult<()> {
-        if account == self.principal.account.to_string() {
-            Ok(())
-        } else {
-            Err(Refusal::AccessDenied.into())
+    /// Whether `target` belongs to another tenant, to whose callers no policy can grant `A`. The caller then refuses
+    /// the request, and the audit log has that refusal.
+    pub(crate) async fn is_barred<A: Action>(
+        &self,
+        owner: AccountId,
+        target: &EventTarget,
+    ) -> bool {
+        if owner == self.principal.account {
+            return false;
         }
+        let arn = target.arn(&self.events.region, owner);
+        let rule = RefusingRule::OtherTenant(owner);
+        self.gate.report_refusal(&self.principal, &self.context, A::NAME, &arn, rule).await;
+        true
     }
 
     pub(crate) fn queue_arn(&self, owner: AccountId, name: &str) -> String {
@@ -161,7 +169,8 @@ impl EventCall<'_> {
         keys: &KeyValues,
     ) -> ApiResult<EventQueue> {
         let address = self.address_in_url()?;
-        if address.owner != self.principal.account {
+        let target = EventTarget::Queue(address.name.to_string());
+        if self.is_barred::<A>(address.owner, &target).await {
             return Err(self.refused(&address, Refusal::AccessDenied));
         }
         Ok(self.open::<A>(&address, keys).await?.queue)

@@ -21,7 +21,7 @@ pub(crate) async fn run(call: &EventCall<'_>, operation: &str) -> ApiResult<Valu
             Ok(json!({ "Topics": Vec::from_iter(targets.into_iter().map(|it| topic(it.name))) }))
         }
         "DeleteTopic" => {
-            let topic = topic(call)?;
+            let topic = topic::<action::DeleteTopic>(call).await?;
             let tenant = call.may::<action::DeleteTopic>(topic.clone()).await?;
             match call.events.remove_target(tenant, topic.name(), false).await {
                 Ok(_) | Err(EventError::NoTarget(_)) => Ok(json!({})),
@@ -32,11 +32,12 @@ pub(crate) async fn run(call: &EventCall<'_>, operation: &str) -> ApiResult<Valu
     }
 }
 
-fn topic(call: &EventCall<'_>) -> ApiResult<EventTarget> {
+async fn topic<A: tenancy::action::Action>(call: &EventCall<'_>) -> ApiResult<EventTarget> {
     match EventTarget::parse(text(&call.input, "TopicArn")?) {
-        Some((topic @ EventTarget::Push(_), Some(account))) => {
-            call.require_own(account).map(|()| topic)
-        }
+        Some((topic @ EventTarget::Push(_), Some(account))) => match account.parse() {
+            Ok(owner) if !call.is_barred::<A>(owner, &topic).await => Ok(topic),
+            _ => Err(tenancy::Refusal::AccessDenied.into()),
+        },
         _ => Err(ApiError::invalid("TopicArn must be arn:aws:sns:REGION:ACCOUNT:NAME.")),
     }
 }
@@ -89,7 +90,7 @@ async fn create(call: &EventCall<'_>) -> ApiResult<Value> {
 }
 
 async fn attributes(call: &EventCall<'_>) -> ApiResult<Value> {
-    let topic = topic(call)?;
+    let topic = topic::<action::GetTopicAttributes>(call).await?;
     let tenant = call.may::<action::GetTopicAttributes>(topic.clone()).await?;
     let target = call.events.target(tenant, topic.name()).await?;
     let mut routes = call.events.routes(Some(tenant)).await.map_err(EventError::from)?;

@@ -75,10 +75,11 @@ impl Iam {
     /// GetCallerIdentity, which needs no permission.
     ///
     /// # Errors
-    /// The caller's key, user or role was revoked, or its user is disabled.
+    /// The caller's key, user or role was revoked, its user is disabled, or it has expired.
     #[runtime::boxed]
     pub async fn caller_identity(&self, caller: &Principal) -> Result<Subject, StsError> {
-        self.gate.subject(caller).await.map_err(|refusal| StsError::of(refusal, StsError::Revoked))
+        let subject = self.gate.subject(caller, self.runtime.clock.now()).await;
+        subject.map_err(|refusal| StsError::of(refusal, StsError::Revoked))
     }
 
     /// Reports to the audit log that `action` has issued this session.

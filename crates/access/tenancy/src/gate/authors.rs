@@ -23,7 +23,7 @@ impl Gate {
             }
             Caller::Unsigned(Some(_)) => return Err(Refusal::AccessDenied),
         };
-        let subject = self.subject(principal).await?;
+        let subject = self.subject(principal, requester.context.time).await?;
         let read = |snapshot| read_identity(snapshot, principal);
         let identity = kv::read_snapshot(&*self.kv, read).await?.ok_or(Refusal::AccessDenied)?;
         let access_key = principal.access_key.clone();

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use kv::{Key, KvError, Versioned, control};
 use parking_lot::RwLock;
@@ -55,6 +56,8 @@ pub(super) struct TenantState {
     pub(super) settings: TenantSettings,
     pub(super) limit: Option<NamedPolicy>,
     pub(super) read_only: Option<NotPrimary>,
+    /// [`GateCache::tenant_loads`] after this load.
+    pub(super) load_number: u64,
 }
 
 /// The policy of a resource, and the other access settings of a bucket.
@@ -131,6 +134,8 @@ impl ResourceRules {
 #[derive(Default)]
 pub(super) struct GateCache {
     pub(super) tenants: BoundedMap<AccountId, Arc<TenantState>>,
+    /// Counts the insertions into `tenants`.
+    pub(super) tenant_loads: AtomicU64,
     /// With the identity revision that they were read at.
     pub(super) grants: BoundedMap<AccessKeyId, (Revision, Arc<Grants>)>,
     /// By the revision of the policy's own record, so all holders share one parsed copy.
@@ -157,7 +162,8 @@ impl GateCache {
         let Account { mut settings, read_only, .. } = control::decode(key, &found.value)?;
         let limit = settings.limit.take();
         let limit = limit.map(|text| super::grants::compile("the operator's limit".into(), &text));
-        let state = Arc::new(TenantState { revision, settings, limit, read_only });
+        let load_number = self.tenant_loads.fetch_add(1, Ordering::SeqCst) + 1;
+        let state = Arc::new(TenantState { revision, settings, limit, read_only, load_number });
         self.tenants.insert(id, state.clone(), found.value.len());
         Ok(state)
     }

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use types::{AccessKeyId, AccountId};
+use types::{AccessKeyId, AccountId, UnixMillis};
 
 use super::cache::{ResourceRules, TenantState};
 use super::grants::Grants;
@@ -54,6 +54,8 @@ pub struct Case {
     pub(super) region: Arc<str>,
     pub(super) steps: StepCounter,
     pub(super) floor: kv::ReadFloor,
+    /// Set when the grants or the rules have changed since the first read: see [`super::look_ups`].
+    pub(super) has_newer_part: bool,
 }
 
 impl Case {
@@ -85,10 +87,13 @@ impl Case {
     }
 
     /// The caller's grants, or the reason why it may do nothing, not even what needs no permission.
-    pub(super) fn standing(&self) -> Result<&Grants, &'static str> {
+    pub(super) fn standing(&self, now: UnixMillis) -> Result<&Grants, &'static str> {
         match self.grants.as_deref() {
             None => Err("the key, user or role was revoked"),
             Some(grants) if grants.is_disabled => Err("the user or one of its groups is disabled"),
+            Some(grants) if grants.expires_at.is_some_and(|end| end <= now) => {
+                Err("the session has expired")
+            }
             Some(grants) => Ok(grants),
         }
     }
@@ -100,11 +105,7 @@ impl Case {
         if context.expected_owner.is_some_and(|owner| owner != self.owner) {
             return Err(denial("the request expects another owner"));
         }
-        let grants = self.standing().map_err(denial)?;
-        match grants.expires_at {
-            Some(end) if end <= context.time => Err(denial("the session has expired")),
-            _ => Ok(grants),
-        }
+        self.standing(context.time).map_err(denial)
     }
 
     fn request<'a>(

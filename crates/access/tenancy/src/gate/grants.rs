@@ -29,6 +29,8 @@ pub(super) struct Grants {
     pub(super) is_operator: bool,
     /// The tenant of the user that assumed the caller's role, if that is not the role's tenant.
     other_tenant: Option<TenantRevision>,
+    /// The identity revision of the caller's tenant at which they were read; `None` if no record describes the caller.
+    pub(super) read_at: Option<Revision>,
     /// The time, in Unix milliseconds, at which the use of the key was last noted.
     pub(super) use_noted_at: AtomicU64,
 }
@@ -50,6 +52,7 @@ impl Grants {
             is_disabled: false,
             is_operator: false,
             other_tenant: None,
+            read_at: None,
             use_noted_at: AtomicU64::new(0),
         }
     }
@@ -135,15 +138,16 @@ impl Gate {
         let Some(tenant) = snapshot.get(&account::record_key(principal.account)?).await? else {
             return Ok(None);
         };
+        let dated = |grants| Arc::new(Grants { read_at: Some(tenant.revision), ..grants });
         let grants = match &principal.credential {
             CredentialKind::Temporary(session) => reader.session(session).await?,
             CredentialKind::Author(author) => {
-                return Ok(reader.author(author).await?.map(Arc::new));
+                return Ok(reader.author(author).await?.map(dated));
             }
             _ => reader.key(&principal.access_key).await?,
         };
         // A revocation is not cached: a program of format 1 enables a key without raising the revision.
-        let Some(grants) = grants.map(Arc::new) else { return Ok(None) };
+        let Some(grants) = grants.map(dated) else { return Ok(None) };
         let entry = (tenant.revision, grants.clone());
         self.cache.grants.insert(principal.access_key.clone(), entry, reader.text_bytes);
         Ok(Some(grants))

@@ -14,6 +14,7 @@ mod grants;
 mod iam;
 mod implied;
 mod key_uses;
+mod look_ups;
 mod ordinary;
 mod pace;
 mod prospects;
@@ -30,7 +31,7 @@ mod upload;
 use std::sync::Arc;
 
 use kv::{Kv, KvError};
-use types::{BucketName, ErrorKind, ObjectKey};
+use types::{BucketName, ErrorKind, ObjectKey, UnixMillis};
 
 use self::blocked_replicas::RefusedReplicas;
 use self::cache::GateCache;
@@ -228,7 +229,7 @@ impl Gate {
         });
     }
 
-    /// Reports that `rule`, which is no policy, has refused the caller an action in its own account.
+    /// Reports that `rule`, which is no policy, has refused the caller an action.
     #[runtime::boxed]
     pub async fn report_refusal(
         &self,
@@ -238,6 +239,10 @@ impl Gate {
         resource: &str,
         rule: RefusingRule,
     ) {
+        let owner = match rule {
+            RefusingRule::OtherTenant(owner) => owner,
+            _ => caller.account,
+        };
         let Some(audit) = &self.audit else { return };
         let subject = self.subject_to_show(caller).await;
         audit.record(&crate::audit::AuditEvent {
@@ -245,7 +250,7 @@ impl Gate {
             access_key: Some(&caller.access_key),
             action,
             resource,
-            owner: caller.account,
+            owner,
             context,
             is_allowed: false,
             reason: rule.reason(),
@@ -411,15 +416,19 @@ impl Gate {
         Ok(Authorized::new(None, self.own_settings(bucket).await?.into_resource(), None))
     }
 
-    /// The user, role or root behind a principal, as of now.
+    /// The user, role or root behind a principal.
     ///
     /// # Errors
-    /// [`Refusal::AccessDenied`] when its key, user or role was revoked, or its user is disabled.
+    /// [`Refusal::AccessDenied`] when its key, user or role was revoked, its user is disabled, or it has expired by `now`.
     #[runtime::boxed]
-    pub async fn subject(&self, principal: &Principal) -> Result<Subject, Refusal> {
+    pub async fn subject(
+        &self,
+        principal: &Principal,
+        now: UnixMillis,
+    ) -> Result<Subject, Refusal> {
         let (_, case) =
             types::AccountId::resolve(self, principal.into(), principal.account).await?;
-        let grants = case.standing().map_err(|_| Refusal::AccessDenied)?;
+        let grants = case.standing(now).map_err(|_| Refusal::AccessDenied)?;
         Ok(grants.subject.clone())
     }
 

@@ -3,6 +3,7 @@
 use kv::{KvError, Versioned, control};
 
 use super::case::{Case, Question};
+use super::look_ups::LookUps;
 use super::{Caller, Gate, Refusal, Requester};
 use crate::action::Action;
 use crate::action::events::SendMessage;
@@ -83,8 +84,14 @@ impl Gate {
     ) -> Result<QueueCase, KvError> {
         let QueueAddress { owner, name } = address;
         let key = control::QUEUE.key(&[owner, name])?;
-        let (tenant, record, floor) = self.look_up(caller, Some(&key)).await?;
-        let mut case = Case { floor, ..self.case(caller, tenant, *owner).await? };
+        let mut look_ups = LookUps::begin(self);
+        let (record, mut case) = loop {
+            let (tenant, record, floor) = self.look_up(caller, Some(&key)).await?;
+            let case = Case { floor, ..self.case(caller, tenant, *owner).await? };
+            if look_ups.accept(&case) {
+                break (record, case);
+            }
+        };
         case.rules = record.as_ref().map(|record| self.cache.queue(key, record));
         let arn = format!("arn:aws:sqs:{}:{owner}:{name}", self.region);
         Ok(QueueCase { case, record, arn })

@@ -3,13 +3,15 @@
 use std::sync::Arc;
 
 use kv::{Key, KvError, ReadFloor, RequestReader, Versioned, control};
-use types::{AccountId, BucketName, ObjectKey};
+use types::{AccountId, BucketName, ObjectKey, Revision};
 
 use super::cache::{ResourceRules, TenantState};
 use super::case::Case;
+use super::look_ups::LookUps;
 use super::pace::StepCounter;
 use super::{Caller, Gate, Refusal};
 use crate::directory::{self, BucketEntry};
+use crate::policy::acl::{ObjectOwnership, PublicAccessBlock};
 use crate::sharing::{self, BucketAccess, BucketSharing};
 use crate::{BucketRef, IamResource, NewBucket, ObjectRef, TableAddress, TableRef, account};
 
@@ -34,8 +36,14 @@ impl Resource for AccountId {
     type Name = Self;
 
     async fn resolve(gate: &Gate, caller: Caller<'_>, id: Self) -> Result<(Self, Case), Refusal> {
-        let (tenant, ..) = gate.look_up(caller, None).await?;
-        Ok((id, gate.case(caller, tenant, id).await?))
+        let mut look_ups = LookUps::begin(gate);
+        loop {
+            let (tenant, ..) = gate.look_up(caller, None).await?;
+            let case = gate.case(caller, tenant, id).await?;
+            if look_ups.accept(&case) {
+                return Ok((id, case));
+            }
+        }
     }
 
     fn arn(&self, _: &Case) -> String {
@@ -74,16 +82,24 @@ impl Resource for BucketRef {
         name: BucketName,
     ) -> Result<(Self, Case), Refusal> {
         let key = directory::name_key(&name)?;
-        let (tenant, found, floor) = gate.look_up(caller, Some(&key)).await?;
-        let found = found.ok_or(Refusal::NoSuchBucket)?;
-        let entry: BucketEntry = control::decode(&key, &found.value)?;
-        if entry.is_internal {
-            return Err(Refusal::NoSuchBucket);
-        }
-        let mut case = gate.case_from(caller, tenant, entry.owner, floor).await?;
-        if entry.has_access {
-            case.rules = Some(gate.bucket_rules(&name, &entry, &found).await?);
-        }
+        let mut look_ups = LookUps::begin(gate);
+        let (entry, found, mut case) = loop {
+            let (tenant, found, floor) = gate.look_up(caller, Some(&key)).await?;
+            let found = found.ok_or(Refusal::NoSuchBucket)?;
+            let entry: BucketEntry = control::decode(&key, &found.value)?;
+            if entry.is_internal {
+                return Err(Refusal::NoSuchBucket);
+            }
+            let mut case = gate.case_from(caller, tenant, entry.owner, floor).await?;
+            if entry.has_access {
+                let (read_at, rules) = gate.bucket_rules(&name, &entry, &found).await?;
+                case.rules = Some(rules);
+                case.has_newer_part |= read_at != found.revision;
+            }
+            if look_ups.accept(&case) {
+                break (entry, found, case);
+            }
+        };
         let of_tenant = case.owner_tenant().and_then(|tenant| tenant.settings.public_access_block);
         case.sharing = match &case.rules {
             Some(rules) => rules.bucket.sharing(of_tenant),
@@ -127,8 +143,14 @@ impl Resource for TableRef {
     ) -> Result<(Self, Case), Refusal> {
         let owner = owner.map_or_else(|| own_account(caller), Ok)?;
         let key = sharing::table_key(owner, &name)?;
-        let (tenant, found, floor) = gate.look_up(caller, Some(&key)).await?;
-        let mut case = gate.case_from(caller, tenant, owner, floor).await?;
+        let mut look_ups = LookUps::begin(gate);
+        let (found, mut case) = loop {
+            let (tenant, found, floor) = gate.look_up(caller, Some(&key)).await?;
+            let case = gate.case_from(caller, tenant, owner, floor).await?;
+            if look_ups.accept(&case) {
+                break (found, case);
+            }
+        };
         case.rules = found.map(|found| gate.cache.table(key, &found));
         case.table_arn =
             ["arn:aws:dynamodb:", &gate.region, ":", &owner.to_string(), ":table/", name.as_str()]
@@ -151,6 +173,8 @@ impl Resource for IamResource {
     async fn resolve(gate: &Gate, caller: Caller<'_>, name: Self) -> Result<(Self, Case), Refusal> {
         let (_, mut case) = AccountId::resolve(gate, caller, name.owner).await?;
         case.rules = name.trust.as_ref().map(|trust| Arc::new(ResourceRules::of_trust(trust)));
+        // Unlike on AWS, a role that trusts everyone is not open to every tenant.
+        case.sharing.block.restricts_buckets = true;
         Ok((name, case))
     }
 
@@ -251,7 +275,12 @@ impl Gate {
         let grants = self.grants(caller, revision).await?;
         let is_own = caller.principal().is_some_and(|principal| principal.account == owner);
         let other_owner = if is_own { None } else { Some(self.read_tenant(owner, floor).await?) };
-        let (sharing, table_arn) = (BucketSharing::default(), String::new());
+        let read_at = grants.as_ref().and_then(|grants| grants.read_at);
+        // Only a bucket has ACLs and a public access block.
+        let sharing = BucketSharing {
+            ownership: ObjectOwnership::BucketOwnerEnforced,
+            block: PublicAccessBlock::default(),
+        };
         Ok(Case {
             grants,
             caller_tenant,
@@ -259,22 +288,24 @@ impl Gate {
             owner,
             rules: None,
             sharing,
-            table_arn,
+            table_arn: String::new(),
             region: self.region.clone(),
             steps: StepCounter::default(),
             floor,
+            has_newer_part: read_at.is_some() && read_at != revision,
         })
     }
 
+    /// The rules at the revision of `read` or a later one, and the revision of the directory entry that they belong to.
     async fn bucket_rules(
         &self,
         name: &BucketName,
         entry: &BucketEntry,
         read: &Versioned,
-    ) -> Result<Arc<ResourceRules>, Refusal> {
+    ) -> Result<(Revision, Arc<ResourceRules>), Refusal> {
         let cached = self.cache.buckets.get(&entry.id);
-        if let Some((_, rules)) = cached.filter(|(revision, _)| *revision == read.revision) {
-            return Ok(rules);
+        if let Some(cached) = cached.filter(|(revision, _)| *revision == read.revision) {
+            return Ok(cached);
         }
         let keys = [directory::name_key(name)?, sharing::bucket_key(entry.id)?];
         let mut found = self.kv.multi_get(&keys).await?.into_iter();
@@ -288,6 +319,6 @@ impl Gate {
         let rules = Arc::new(ResourceRules::of_bucket(name, stored));
         let text_bytes = stored.map_or(0, <[u8]>::len);
         self.cache.buckets.insert(entry.id, (current.revision, rules.clone()), text_bytes);
-        Ok(rules)
+        Ok((current.revision, rules))
     }
 }

@@ -2,6 +2,7 @@
 
 mod blocked_replicas;
 mod callers;
+mod mixtures;
 mod prospects;
 
 use std::collections::BTreeMap;

@@ -25,7 +25,7 @@ pub use entities::{
 };
 pub use operator::operator_key;
 pub use provider::OidcProvider;
-pub use revision::IdentityRevision;
+pub use revision::{IdentityRevision, join_changes};
 pub use revocation::revoke_role_sessions;
 pub use session::{
     RoleCaller, SESSION_MAX_SECONDS, Session, SessionOrigin, SessionPolicies, SourceKey, UserRef,

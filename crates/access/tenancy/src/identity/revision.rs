@@ -1,10 +1,13 @@
 //! The guard and the signal of every change to a tenant's identities.
 
-use kv::{Batch, Kv, KvError, control};
+use std::collections::BTreeSet;
+
+use kv::{Batch, Guard, Kv, KvError, Write, control};
 use types::{AccountId, Revision};
 
 use crate::account::{self, Account};
-use crate::site::changes::admit_change_at;
+use crate::policy::acl::PublicAccessBlock;
+use crate::site::changes::{admit_change_at, admit_settings};
 use crate::site::{self, NotPrimary, RecordOwner, SiteReading};
 
 /// A tenant's record at one revision. A change reads it before anything else and raises it in its batch: the changes of one
@@ -51,4 +54,47 @@ impl IdentityRevision {
         let key = account::record_key(self.account.id)?;
         control::put(batch, key, Some(self.revision), &self.account)
     }
+
+    /// [`Self::raise`] for a batch that also gives the tenant this valid limit and this public access block.
+    ///
+    /// # Errors
+    /// Those of the store, and as [`Self::raise`].
+    #[runtime::boxed]
+    pub async fn raise_restricted<'a>(
+        &'a self,
+        kv: &'a dyn Kv,
+        batch: &'a mut Batch,
+        limit: Option<String>,
+        block: Option<PublicAccessBlock>,
+    ) -> Result<(), KvError> {
+        let mut account = self.account.clone();
+        account.settings.limit = limit;
+        account.settings.public_access_block = block;
+        admit_settings(kv, batch, &self.account.settings, &account).await?;
+        control::put(batch, account::record_key(account.id)?, Some(self.revision), &account)
+    }
+}
+
+/// Prepares the commit of a batch that joins several changes of access, each of which rewrites only what exists.
+///
+/// The changes repeat guards and marks, which a batch may have only once. Of a key's put and its deletion, the put stays:
+/// one change renews a record that another clears away as outdated.
+pub fn join_changes(batch: &mut Batch) {
+    let mut guarded = BTreeSet::new();
+    batch.guards.retain(|guard| match guard {
+        Guard::Absent(key) => guarded.insert((key.clone(), None)),
+        Guard::Revision(key, revision) => guarded.insert((key.clone(), Some(*revision))),
+        _ => true,
+    });
+    let mut written = BTreeSet::new();
+    batch.writes.retain(|write| match write {
+        Write::Put(key, _) => written.insert(key.clone()),
+        _ => true,
+    });
+    batch.writes.retain(|write| match write {
+        Write::Delete(key) => written.insert(key.clone()),
+        _ => true,
+    });
+    // A full store must not keep access from being taken away.
+    batch.frees_room();
 }

@@ -31,6 +31,12 @@ async fn open<A: Action<Resource = QueueRef, Depends = Unconditional>>(
             "The resource that you specified for the {member} parameter doesn't exist."
         ))
     };
+    if let Some((target, Some(account))) = bucket_rules::EventTarget::parse(arn)
+        && let Ok(owner) = account.parse()
+        && call.is_barred::<A>(owner, &target).await
+    {
+        return Err(missing());
+    }
     let owner = call.principal.account;
     let name = own_queue_name(owner, arn).map_err(|_| missing())?;
     let found = call.may_queue::<A>(&QueueAddress { owner, name }, &Default::default()).await?;

@@ -12,7 +12,7 @@ use crate::error::{AdminError, AdminResult};
 pub(super) async fn of_buckets(call: &AdminCall<'_>) -> AdminResult<AdminReply> {
     let gate = &call.control().gate;
     let refused = |refusal: Refusal| AdminError::of_kind(refusal.kind(), &refusal);
-    gate.subject(&call.principal).await.map_err(refused)?;
+    gate.subject(&call.principal, call.context.time).await.map_err(refused)?;
     let holdings = call.control().usage.holdings(Some(call.principal.account)).await;
     let holdings = holdings.map_err(|error| AdminError::of_kind(error.kind(), &error))?;
     let mut keys = front::client_keys(&call.head.headers);

@@ -113,8 +113,9 @@ async fn every_credential_and_author_of_a_user_stops_while_it_is_disabled() {
     ] {
         let author = tenant.author_of(&caller).await;
         assert_eq!(tenant.lets::<GetObject>(&author).await, may_read, "{}", caller.access_key);
-        let subject = tenant.gate.subject(author.acting_at(LATER).principal().unwrap()).await;
-        assert_eq!(subject.unwrap(), tenant.gate.subject(&caller).await.unwrap());
+        let subject =
+            tenant.gate.subject(author.acting_at(LATER).principal().unwrap(), LATER).await;
+        assert_eq!(subject.unwrap(), tenant.gate.subject(&caller, NOW).await.unwrap());
         callers.push((caller, author));
     }
     tenant
@@ -124,7 +125,7 @@ async fn every_credential_and_author_of_a_user_stops_while_it_is_disabled() {
         for (caller, author) in &callers {
             let answers = [
                 tenant.may_put(caller).await,
-                tenant.gate.subject(caller).await.is_ok(),
+                tenant.gate.subject(caller, NOW).await.is_ok(),
                 tenant.lets::<PutObject>(author).await,
             ];
             assert_eq!(answers, [is_enabled; 3], "{}", caller.access_key);

@@ -402,12 +402,12 @@ class Permissions(QueueCase):
         with self.denied():
             self.send()
 
-    def test_a_public_policy_admits_only_the_users_of_its_own_tenant(self) -> None:
+    def test_a_public_policy_admits_every_tenant_to_its_actions(self) -> None:
         self.set(Policy=policy({"Effect": "Allow", "Principal": "*", "Action": "sqs:SendMessage", "Resource": self.arn}))
         self.send(sender=self.user())
-        SQS.add_permission(QueueUrl=self.url, Label="partner", AWSAccountIds=[OTHER_ACCOUNT], Actions=["SendMessage"])
+        self.send(sender=STRANGER)
         with self.denied():
-            self.send(sender=STRANGER)
+            STRANGER.receive_message(QueueUrl=self.url)
 
     def test_a_permission_admits_another_tenant_to_its_actions_alone(self) -> None:
         with self.denied():
