@@ -375,19 +375,25 @@ impl<'t> Transaction<'t> {
         formats::is_format_3(&*self.iam.kv).await?.then_some(()).ok_or(IamError::NeedsFormat3)
     }
 
+    /// Refuses the batch on a standby, and under a format that lacks what it writes.
+    pub(crate) async fn require_committable(&self) -> IamResult<()> {
+        self.revision.require_writable()?;
+        if let Some(policy) = self.policy_of_format_4
+            && !formats::is_format_4(&*self.iam.kv).await?
+        {
+            return Err(IamError::InvalidInput(needs_format_4(policy)));
+        }
+        if self.needs_format_2 && !formats::is_format_2(&*self.iam.kv).await? {
+            return Err(IamError::NeedsFormat2);
+        }
+        Ok(())
+    }
+
     /// Raises the identity revision and commits; `None` after a conflict.
     pub(crate) fn commit(self) -> Pending<'t, Option<()>> {
         Box::pin(async move {
-            self.revision.require_writable()?;
-            if let Some(policy) = self.policy_of_format_4
-                && !formats::is_format_4(&*self.iam.kv).await?
-            {
-                return Err(IamError::InvalidInput(needs_format_4(policy)));
-            }
-            let Self { iam, revision, mut batch, staged_key, needs_format_2, .. } = self;
-            if needs_format_2 && !formats::is_format_2(&*iam.kv).await? {
-                return Err(IamError::NeedsFormat2);
-            }
+            self.require_committable().await?;
+            let Self { iam, revision, mut batch, staged_key, .. } = self;
             // A new entity or key guards the absence of its name. Any other change stays within its entity's limits, and
             // an entity cannot be deleted before its policies and memberships.
             if !batch.guards.iter().any(|guard| matches!(guard, kv::Guard::Absent(_))) {

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use control::Control;
 use serde_json::Value;
 use setup_file::{PolicyDocument, TenantSetup, replace_caller_ids, tests_caller_id};
 use tenancy::identity::{Entity, Role, User, find_named};
 use types::AccountId;
 
 use crate::failure::StepResult;
+use crate::handles::SetupHandles;
 use crate::queues::POLICY;
 use crate::references::{ExportedTenant, tree_of};
 
@@ -55,7 +55,7 @@ fn each_with_id(setup: &mut TenantSetup, visit: &mut dyn FnMut(&str, &mut Value)
 }
 
 async fn id_and_arn<E: Entity>(
-    control: &Control,
+    control: &SetupHandles,
     account: AccountId,
     name: &str,
 ) -> StepResult<Option<(String, String)>> {
@@ -65,7 +65,7 @@ async fn id_and_arn<E: Entity>(
 
 /// The ARNs of the exported users and roles by their ids. It reads them only if a policy tests an id.
 pub(crate) async fn arns_by_id(
-    control: &Control,
+    control: &SetupHandles,
     tenants: &mut [ExportedTenant],
 ) -> StepResult<BTreeMap<String, String>> {
     let mut is_needed = false;

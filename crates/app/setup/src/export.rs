@@ -1,6 +1,5 @@
 //! Describes a cluster as a file.
 
-use control::Control;
 use control::setup::{ExportScope, SetupExport};
 use iam::ImportedKind;
 use iam::reconcile::KeySecrets;
@@ -13,12 +12,13 @@ use crate::accounts::AccountNumbers;
 use crate::caller_ids::arns_by_id;
 use crate::faces::OperatorFaces;
 use crate::failure::{StepFailure, StepResult};
+use crate::handles::SetupHandles;
 use crate::references::{ExportedTenant, KnownPrincipals};
-use crate::{buckets, identities, queues, tables, tenants};
+use crate::{buckets, closure, identities, queues, tables, tenants};
 
 /// Fails if anything cannot be read, because a file without it would pass for a complete one.
 pub(crate) async fn export(
-    control: &Control,
+    control: &SetupHandles,
     faces: &OperatorFaces,
     scope: &ExportScope,
 ) -> StepResult<SetupExport> {
@@ -43,6 +43,11 @@ pub(crate) async fn export(
                 Box::pin(with_data(control, faces, account, limits)).await?
             }
         };
+        if closure::is_closed(account.settings.limit.as_deref()) {
+            let note =
+                "that a set-up file has closed the tenant, and changed only some of its policies";
+            tenant.notes.push(note.to_owned());
+        }
         add_identities(control, scope.secrets, &mut tenant).await?;
         tenants.push(tenant);
     }
@@ -52,7 +57,7 @@ pub(crate) async fn export(
     let mut notes = Vec::new();
     for (account, mut tenant) in accounts.into_iter().zip(tenants) {
         tenant.drop_missing(control, &known, &arns);
-        if account.id == control.root_account() {
+        if account.id == control.root_account {
             file.root = tenant.setup;
             notes.append(&mut tenant.notes);
         } else {
@@ -61,7 +66,7 @@ pub(crate) async fn export(
             file.tenants.insert(label, tenant.setup);
         }
     }
-    Ok(SetupExport { cluster: control.store.cluster.clone(), file, notes })
+    Ok(SetupExport { cluster: control.cluster_id.clone(), file, notes })
 }
 
 fn without_data(account: &Account) -> ExportedTenant {
@@ -79,17 +84,17 @@ fn without_data(account: &Account) -> ExportedTenant {
 
 /// All of a tenant but its identities.
 async fn with_data(
-    control: &Control,
+    control: &SetupHandles,
     faces: &OperatorFaces,
     account: &Account,
     limits: TenantLimits,
 ) -> StepResult<ExportedTenant> {
-    let numbers = AccountNumbers { own: account.id, root: control.root_account() };
+    let numbers = AccountNumbers { own: account.id, root: control.root_account };
     let mut notes = Vec::new();
     let mut setup = tenants::export(control, account, numbers, limits, &mut notes).await?;
     setup.buckets = Box::pin(buckets::export(control, faces, numbers, &mut notes)).await?;
     setup.queues = Box::pin(queues::export(control, faces, numbers)).await?;
-    if control.table_backups.is_some() {
+    if control.tables.is_some() {
         setup.tables = Box::pin(tables::export(faces, numbers, &mut notes)).await?;
     }
     for target in control.events.targets(Some(account.id)).await? {
@@ -104,7 +109,7 @@ async fn with_data(
 }
 
 async fn add_identities(
-    control: &Control,
+    control: &SetupHandles,
     secrets: KeySecrets,
     ExportedTenant { numbers, setup, notes }: &mut ExportedTenant,
 ) -> StepResult<()> {

@@ -3,6 +3,8 @@
 use std::fmt::Display;
 
 use control::Refusal;
+use objects::{CreateBucketError, SharingError};
+use tenancy::identity::StorePolicyError;
 use types::ErrorKind;
 
 pub(crate) type StepResult<T> = Result<T, StepFailure>;
@@ -56,8 +58,39 @@ from_errors!(
     kv::KvError,
     objects::Failure,
     quotas::LimitsError,
+    tables::Failure,
+    tenancy::Refusal,
     tenancy::account::TenantError
 );
+
+// The plan has ruled the other errors of these three out, so they come from a concurrent change.
+
+impl From<StorePolicyError> for StepFailure {
+    fn from(error: StorePolicyError) -> Self {
+        match error {
+            StorePolicyError::Kv(error) => error.into(),
+            StorePolicyError::Invalid(error) => Self::new(ErrorKind::Conflict, error),
+        }
+    }
+}
+
+impl From<SharingError> for StepFailure {
+    fn from(error: SharingError) -> Self {
+        match error {
+            SharingError::Failure(failure) => failure.into(),
+            other => Self::new(ErrorKind::Conflict, other),
+        }
+    }
+}
+
+impl From<CreateBucketError> for StepFailure {
+    fn from(error: CreateBucketError) -> Self {
+        match error {
+            CreateBucketError::Failure(failure) => failure.into(),
+            other => Self::new(ErrorKind::Conflict, other),
+        }
+    }
+}
 
 impl From<kv::Contended> for StepFailure {
     fn from(_: kv::Contended) -> Self {

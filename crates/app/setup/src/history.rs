@@ -6,7 +6,6 @@ use std::num::NonZeroU32;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::pbkdf2::{self, PBKDF2_HMAC_SHA256};
-use control::Control;
 use kv::control::{self as records, FORMAT_VERSION, SETUP_HISTORY};
 use kv::{Batch, KvError};
 use serde::{Deserialize, Serialize};
@@ -15,6 +14,7 @@ use tenancy::site::{RecordOwner, admit_change};
 
 use crate::declarations::AppliedSettings;
 use crate::failure::{StepFailure, StepResult};
+use crate::handles::SetupHandles;
 
 /// With these, the record stays within the size of a value.
 const FILES_MAX: usize = 1000;
@@ -79,10 +79,10 @@ pub(crate) enum StartDuty {
 }
 
 /// It depends on the content alone: not on the syntax, the comments or the places of secrets.
-pub(crate) async fn digest_of(control: &Control, file: &SetupFile) -> StepResult<String> {
+pub(crate) async fn digest_of(control: &SetupHandles, file: &SetupFile) -> StepResult<String> {
     let history = SetupHistory::read(control).await?;
     let content = digest(&SHA256, &serde_json::to_vec(file).map_err(StepFailure::internal)?);
-    let salt = history.salt.as_ref().unwrap_or(&control.store.cluster).as_bytes();
+    let salt = history.salt.as_ref().unwrap_or(&control.cluster_id).as_bytes();
     let mut hash = [0; 16];
     runtime::off_the_runtime(|| {
         pbkdf2::derive(PBKDF2_HMAC_SHA256, ROUNDS, salt, content.as_ref(), &mut hash)
@@ -91,14 +91,14 @@ pub(crate) async fn digest_of(control: &Control, file: &SetupFile) -> StepResult
 }
 
 impl SetupHistory {
-    pub(crate) async fn read(control: &Control) -> StepResult<Self> {
+    pub(crate) async fn read(control: &SetupHandles) -> StepResult<Self> {
         let key = SETUP_HISTORY.key(&[]).map_err(KvError::from)?;
         Ok(records::read(&*control.kv, &key).await?.map(|(history, _)| history).unwrap_or_default())
     }
 
     /// Commits only if `change` changes something. Returns the new state.
     pub(crate) async fn change(
-        control: &Control,
+        control: &SetupHandles,
         change: &(dyn Fn(&mut Self) + Sync),
     ) -> StepResult<Self> {
         let key = &SETUP_HISTORY.key(&[]).map_err(KvError::from)?;

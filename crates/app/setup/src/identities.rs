@@ -47,6 +47,14 @@ pub(crate) fn portable_identities(
     }
 }
 
+/// The states of a tenant that may have faults, without the faulty values.
+pub(crate) fn well_formed_identities(
+    setup: &TenantSetup,
+    numbers: AccountNumbers,
+) -> IdentityStates {
+    DeclaredStates::of(setup, &FieldPath::default(), numbers).states
+}
+
 pub(crate) fn texts(tags: &BTreeMap<String, PlainValue>) -> BTreeMap<String, String> {
     tags.iter().map(|(key, value)| (key.clone(), value.0.clone())).collect()
 }
@@ -191,27 +199,37 @@ impl<'a> DeclaredStates<'a> {
     fn add_keys(&mut self, holder: &FieldPath, user: Option<&str>, keys: &[KeySetup]) {
         for (index, key) in keys.iter().enumerate() {
             let path = holder.join("keys").join(index);
-            match key.id.text().ok_or(UNRESOLVED).and_then(|id| Ok((id, self.settings(key)?))) {
-                Ok((id, settings)) => {
-                    let state = KeyState { user: user.map(str::to_owned), settings };
-                    self.add(ImportedKind::Key.named(id), path, IdentityState::Key(state));
-                }
-                Err(cause) => self.faults.push((path, cause.to_owned())),
-            }
+            let Some(id) = key.id.text() else {
+                self.faults.push((path, UNRESOLVED.to_owned()));
+                continue;
+            };
+            let state =
+                KeyState { user: user.map(str::to_owned), settings: self.settings(&path, key) };
+            self.add(ImportedKind::Key.named(id), path, IdentityState::Key(state));
         }
     }
 
-    fn settings(&self, key: &KeySetup) -> Result<KeySettings, &'static str> {
-        let secret = key.secret.as_ref().map(|it| it.text().ok_or(UNRESOLVED)).transpose()?;
-        let no_time = "`expires` is a time with its zone, such as 2030-01-01T00:00:00Z";
-        let expires = key.expires.as_deref().map(|it| UnixMillis::parse_rfc3339(it).ok_or(no_time));
-        Ok(KeySettings {
-            secret: secret.map(Secret::new),
+    /// A faulty value is left open, so that the key's revocations still apply.
+    fn settings(&mut self, path: &FieldPath, key: &KeySetup) -> KeySettings {
+        let secret = key.secret.as_ref().map(SecretValue::text);
+        if secret == Some(None) {
+            self.faults.push((path.clone(), UNRESOLVED.to_owned()));
+        }
+        let expires_at = match key.expires.as_deref() {
+            None => Some(None),
+            Some(text) => UnixMillis::parse_rfc3339(text).map(Some),
+        };
+        if expires_at.is_none() {
+            let cause = "`expires` is a time with its zone, such as 2030-01-01T00:00:00Z";
+            self.faults.push((path.clone(), cause.to_owned()));
+        }
+        KeySettings {
+            secret: secret.flatten().map(Secret::new),
             label: Some(key.label.clone().unwrap_or_default()),
             is_disabled: Some(key.disabled),
             policy: Some(key.policy.as_ref().map(|it| self.numbers.fill_policy(it))),
-            expires_at: Some(expires.transpose()?),
-        })
+            expires_at,
+        }
     }
 }
 
@@ -265,8 +283,7 @@ impl SetupPlanner<'_> {
             true => IdentityReconciler::open(&self.control.iam, actor, terms).await?,
             false => IdentityReconciler::of_new_tenant(&self.control.iam, actor),
         };
-        rehearsal.put_all(&declared.states).await?;
-        rehearsal.finish_roles(&declared.states).await?;
+        rehearsal.prepare_all(&declared.states).await?;
         let outcome = &rehearsal.outcome;
         for ((entry, state), path) in declared.states.iter().zip(declared.paths.values()) {
             if entry.kind == ImportedKind::Key {
@@ -288,6 +305,10 @@ impl SetupPlanner<'_> {
         let surplus = self.surplus(tenant, &declared.states).await?;
         let written = outcome.written.iter().map(|(entry, change)| (entry, Some(change)));
         let changes = written.chain(surplus.iter().map(|(entry, _)| (entry, None)));
+        let switched = changes.clone().filter(|(entry, change)| {
+            entry.kind == ImportedKind::Group || matches!(change, Some(EntryChange::Changed(_)))
+        });
+        let switched = switched.map(|(entry, _)| entry.kind).collect();
         let changes =
             changes.map(|(entry, change)| change_of(&tenant.label, entry, change)).collect();
         Ok(PlannedIdentities {
@@ -296,6 +317,8 @@ impl SetupPlanner<'_> {
             wanted: declared.states,
             surplus,
             changes,
+            switched,
+            is_closed: tenant.is_closed,
         })
     }
 

@@ -5,12 +5,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
-use control::Control;
 use control::setup::{SetupAction, SetupChange};
-use iam::ImportedName;
 use iam::reconcile::{ConflictRule, IdentityState, IdentityStates};
+use iam::{ImportedKind, ImportedName};
 use quotas::TenantLimits;
-use serde_json::Value;
 use setup_file::{FieldPath, FileFault, FileLines, TenantSetup};
 use tenancy::account::{self, TenantSettings};
 use tenancy::identity::{Entity, Role, User, find_named};
@@ -18,10 +16,11 @@ use tenancy::metering::Quota;
 use tenancy::policy::{NamedPrincipal, Policy, PolicyKind};
 use types::{AccountId, BucketName, TenantName};
 
+use crate::access::{AccessChange, AccessSetting, AccessTarget};
 use crate::accounts::AccountNumbers;
 use crate::faces::{FaceRequest, OperatorFaces};
 use crate::failure::StepResult;
-use crate::principals::items;
+use crate::handles::SetupHandles;
 
 /// The terms of a run.
 #[derive(Clone, Copy, Debug)]
@@ -34,6 +33,8 @@ pub(crate) struct RunTerms {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum StepPhase {
     Tenants,
+    /// These share the commit of the switch, or that of their new bucket.
+    Access,
     Queues,
     /// A queue names another one for its dead letters, which must admit it first.
     DeadLetters,
@@ -52,7 +53,9 @@ pub(crate) enum StepAction {
     SetTenant(TenantSettings, CopySetting),
     SetLimits(TenantLimits),
     CreateKmsKey(bucket_keys::KeyName),
+    CreateBucket(BucketName),
     SetBucketQuota(BucketName, Quota),
+    SetAccess(AccessTarget, AccessSetting),
     Send(FaceRequest),
 }
 
@@ -62,6 +65,15 @@ pub(crate) struct PlannedStep {
     pub(crate) change: SetupChange,
     pub(crate) action: StepAction,
 }
+
+/// The steps of [`StepPhase::Access`] for one target.
+#[derive(Default)]
+pub(crate) struct PlannedAccess {
+    pub(crate) change: AccessChange,
+    pub(crate) reports: Vec<SetupChange>,
+}
+
+pub(crate) type PlannedAccesses = BTreeMap<(AccountId, AccessTarget), PlannedAccess>;
 
 /// One setting of a tenant, bucket, table or queue, as the file names it.
 #[derive(PartialEq)]
@@ -90,6 +102,8 @@ pub(crate) struct FileTenant<'a> {
     pub(crate) settings: TenantSettings,
     /// Whether its public access block refuses public policies before the run.
     pub(crate) blocked_policies: bool,
+    /// Set if a run has closed it and did not finish: see [`crate::closure`].
+    pub(crate) is_closed: bool,
 }
 
 /// The identities of one tenant. The reconciler decides about each again in the commit that changes it.
@@ -100,6 +114,10 @@ pub(crate) struct PlannedIdentities {
     /// Each precedes those that it needs.
     pub(crate) surplus: Vec<(ImportedName, IdentityState)>,
     pub(crate) changes: Vec<SetupChange>,
+    /// The kind of each entry that the switch is expected to change.
+    pub(crate) switched: Vec<ImportedKind>,
+    /// See [`FileTenant::is_closed`].
+    pub(crate) is_closed: bool,
 }
 
 #[derive(Default)]
@@ -107,12 +125,8 @@ pub(crate) struct SetupPlan {
     pub(crate) faults: Vec<FileFault>,
     pub(crate) steps: Vec<PlannedStep>,
     pub(crate) needs: Vec<StepNeed>,
-    /// Set if a policy of a bucket, table or queue that the run may write has a `Deny`.
-    pub(crate) has_denials: bool,
-    /// The policies of buckets that get a `Deny` which they lack today.
-    pub(crate) new_denials: Vec<SettingName>,
-    /// Set if a start has dropped the step of one of those. New keys and roles then wait for a later run.
-    pub(crate) withholds_access: bool,
+    /// For a bucket's public policy, the text that a start sets in its place if a kept block refuses it.
+    pub(crate) substitutes: Vec<(SettingName, String)>,
     pub(crate) identities: Vec<PlannedIdentities>,
     /// See [`control::setup::SetupReport::kept`].
     pub(crate) kept: Vec<String>,
@@ -120,7 +134,7 @@ pub(crate) struct SetupPlan {
 
 /// The state of planning.
 pub(crate) struct SetupPlanner<'a> {
-    pub(crate) control: &'a Control,
+    pub(crate) control: &'a SetupHandles,
     pub(crate) faces: &'a OperatorFaces,
     pub(crate) lines: &'a FileLines,
     pub(crate) terms: RunTerms,
@@ -147,12 +161,6 @@ pub(crate) struct PlanSubject<'a> {
     pub(crate) exists: bool,
 }
 
-/// The statements of a policy that deny.
-pub(crate) fn denials(policy: &str) -> Vec<Value> {
-    let tree: Value = serde_json::from_str(policy).unwrap_or_default();
-    items(&tree["Statement"]).into_iter().filter(|it| it["Effect"] == "Deny").collect()
-}
-
 impl FileTenant<'_> {
     pub(crate) fn account(&self) -> AccountId {
         self.numbers.own
@@ -176,7 +184,20 @@ impl PlanSubject<'_> {
 }
 
 impl SetupPlan {
-    /// All changes, in the order in which they are made.
+    /// The access settings of the targets that the run creates, or of those that it changes.
+    pub(crate) fn access(&self, action: SetupAction) -> PlannedAccesses {
+        let mut all = PlannedAccesses::new();
+        for step in self.steps.iter().filter(|step| step.change.action == action) {
+            if let StepAction::SetAccess(target, setting) = &step.action {
+                let planned = all.entry((step.account, target.clone())).or_default();
+                planned.change.add(setting.clone());
+                planned.reports.push(step.change.clone());
+            }
+        }
+        all
+    }
+
+    /// All changes: those of tenants, of identities, and of the rest.
     pub(crate) fn changes(&self) -> impl Iterator<Item = &SetupChange> {
         let of_steps = |is_first: bool| {
             let steps =
@@ -190,7 +211,7 @@ impl SetupPlan {
 
 impl<'a> SetupPlanner<'a> {
     pub(crate) fn new(
-        control: &'a Control,
+        control: &'a SetupHandles,
         faces: &'a OperatorFaces,
         lines: &'a FileLines,
         terms: RunTerms,
@@ -254,6 +275,16 @@ impl<'a> SetupPlanner<'a> {
         });
     }
 
+    pub(crate) fn add_access(
+        &mut self,
+        subject: &PlanSubject<'_>,
+        field: &str,
+        target: AccessTarget,
+        setting: AccessSetting,
+    ) {
+        self.add(StepPhase::Access, subject, field, StepAction::SetAccess(target, setting));
+    }
+
     pub(crate) fn add_need(&mut self, dependent: SettingName, needed: SettingName) {
         self.plan.needs.push(StepNeed { dependent, needed });
     }
@@ -289,7 +320,6 @@ impl<'a> SetupPlanner<'a> {
         kind: PolicyKind<'_>,
     ) -> StepResult<Option<Policy>> {
         let Some(policy) = self.accept(path, Policy::parse(text, kind)) else { return Ok(None) };
-        self.plan.has_denials |= !matches!(kind, PolicyKind::Trust) && !denials(text).is_empty();
         let kv = &*self.control.kv;
         for principal in policy.principals() {
             let cause = match principal {

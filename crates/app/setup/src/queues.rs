@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use api_events::{PreviewError, preview_attributes, preview_tags};
 use bucket_rules::EventTarget;
-use control::Control;
-use events::{EventQueue, QueueSettings};
+use events::{EventQueue, QUEUES_MAX, QueueSettings};
 use iam::reconcile::is_same_policy;
 use serde_json::{Value, json};
 use setup_file::{FieldPath, QueueSetup};
@@ -17,9 +16,11 @@ use tenancy::policy::{
 };
 use types::{AccountId, BucketName, ErrorKind, QueueName};
 
+use crate::access::{AccessSetting, AccessTarget};
 use crate::accounts::AccountNumbers;
 use crate::faces::{FaceRequest, OperatorFaces};
 use crate::failure::{StepFailure, StepResult, unless_code};
+use crate::handles::SetupHandles;
 use crate::identities::{plain_values, texts};
 use crate::plan::{FileTenant, PlanSubject, SetupPlanner, StepAction, StepPhase};
 
@@ -35,6 +36,7 @@ pub(crate) type QueuePolicies = BTreeMap<String, Option<String>>;
 /// One queue of the file.
 struct FileQueue<'a> {
     subject: PlanSubject<'a>,
+    name: QueueName,
     path: FieldPath,
     /// The attributes that the face shows.
     shown: BTreeMap<String, String>,
@@ -65,7 +67,7 @@ async fn attributes(
 
 /// Decides as the gate will once the queue has this policy.
 pub(crate) fn admits_events(
-    control: &Control,
+    control: &SetupHandles,
     account: AccountId,
     queue: &str,
     policy: &str,
@@ -123,6 +125,7 @@ impl SetupPlanner<'_> {
             let found = stored.iter().find(|queue| queue.name == valid);
             let queue = FileQueue {
                 subject: tenant.subject("queue", name, found.is_some()),
+                name: valid.clone(),
                 path,
                 shown: match found {
                     Some(found) => attributes(self.faces, found).await?,
@@ -138,6 +141,11 @@ impl SetupPlanner<'_> {
                 redriven.push((queue.path, valid));
             }
             after.insert(name.clone(), settings);
+        }
+        if after.len() > QUEUES_MAX && after.len() > stored.len() {
+            let count = after.len();
+            let cause = format!("the tenant would have {count} queues, and can have {QUEUES_MAX}");
+            self.refuse(&tenant.path.join("queues"), cause);
         }
         for (path, name) in redriven {
             let Some(redrive) = after.get(name.as_str()).and_then(|it| it.redrive.as_ref()) else {
@@ -252,6 +260,16 @@ impl SetupPlanner<'_> {
         let tags = &settings.tags;
         let subject = &queue.subject;
         let url = url(subject.tenant.account(), subject.name);
+        if subject.exists {
+            let target = || AccessTarget::Queue(queue.name.clone());
+            if let Some(text) = changed.remove(POLICY) {
+                let policy = AccessSetting::Policy(Some(text).filter(|text| !text.is_empty()));
+                self.add_access(subject, POLICY, target(), policy);
+            }
+            if *tags != queue.stored.tags {
+                self.add_access(subject, "Tags", target(), AccessSetting::Tags(tags.clone()));
+            }
+        }
         let mut send = |phase, field: &str, operation: &str, input: Value| {
             self.add(
                 phase,
@@ -277,24 +295,11 @@ impl SetupPlanner<'_> {
             let input = json!({ "QueueUrl": url, "Attributes": { name: text } });
             send(StepPhase::Queues, &format!("{name}{remark}"), "SetQueueAttributes", input);
         }
-        let stored = &queue.stored.tags;
-        let removed = Vec::from_iter(stored.keys().filter(|key| !tags.contains_key(*key)));
-        if !removed.is_empty() {
-            send(
-                StepPhase::Queues,
-                "Tags",
-                "UntagQueue",
-                json!({ "QueueUrl": url, "TagKeys": removed }),
-            );
-        }
-        if tags.iter().any(|(key, value)| stored.get(key) != Some(value)) {
-            send(StepPhase::Queues, "Tags", "TagQueue", json!({ "QueueUrl": url, "Tags": tags }));
-        }
     }
 }
 
 pub(crate) async fn export(
-    control: &Control,
+    control: &SetupHandles,
     faces: &OperatorFaces,
     numbers: AccountNumbers,
 ) -> StepResult<BTreeMap<String, QueueSetup>> {

@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api_s3::BucketSetting;
 use bucket_rules::EventTarget;
-use control::Control;
 use serde_json::Value;
 use setup_file::{AwsDocument, BucketSetup, PolicyDocument, QueueSetup, TenantSetup};
 use tenancy::policy::{Policy, PolicyKind};
@@ -15,6 +14,7 @@ use types::{BucketName, StorageClass};
 
 use crate::accounts::AccountNumbers;
 use crate::buckets::documents::LIFECYCLE;
+use crate::handles::SetupHandles;
 use crate::principals::{account_in, confine_to_owner, drop_principals, drop_public, is_entity};
 use crate::queues::{POLICY, REDRIVE, REDRIVE_ALLOW, admits_events};
 
@@ -109,7 +109,7 @@ impl PolicyMender<'_> {
 impl ExportedTenant {
     pub(crate) fn drop_missing(
         &mut self,
-        control: &Control,
+        control: &SetupHandles,
         known: &KnownPrincipals,
         arns: &BTreeMap<String, String>,
     ) {
@@ -180,7 +180,7 @@ impl ExportedTenant {
 
     fn mend_notification(
         &mut self,
-        control: &Control,
+        control: &SetupHandles,
         name: &BucketName,
         bucket: &mut BucketSetup,
     ) {
@@ -229,7 +229,7 @@ impl ExportedTenant {
 
     /// A public access block that came after a public policy would refuse that policy today.
     fn mend_public_policy(&mut self, name: &BucketName, bucket: &mut BucketSetup) {
-        // A run can lift the bucket's own block for a moment if the other switch keeps the bucket private.
+        // A run sets the policy despite the bucket's own block if the other switch keeps the bucket private.
         let is_refused = is_on(self.setup.public_access_block.as_ref(), "BlockPublicPolicy")
             || (is_on(bucket.public_access_block.as_ref(), "BlockPublicPolicy")
                 && !is_on(bucket.public_access_block.as_ref(), "RestrictPublicBuckets"));

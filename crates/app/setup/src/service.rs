@@ -1,12 +1,13 @@
-//! A whole run: it plans, executes, and plans again after a failure that a concurrent change may have caused.
+//! A whole run: it revokes, plans, executes, and plans again after a failure that a concurrent change may have caused.
 
 use std::time::Duration;
 
 use control::setup::{
-    ApplySetup, ExportScope, SetupAction, SetupError, SetupExport, SetupReport, SetupService,
+    ApplySetup, ExportScope, SetupAction, SetupChange, SetupError, SetupExport, SetupReport,
+    SetupService,
 };
-use control::{Control, OperationError as _};
-use iam::reconcile::{ConflictRule, IdentityStates};
+use control::{Control, OperationError as _, Refusal};
+use iam::reconcile::{ConflictRule, IdentityStates, RevocationScope};
 use runtime::Backoff;
 use setup_file::{LoadedSetup, TenantSetup};
 use types::{AccountId, ErrorKind};
@@ -15,8 +16,10 @@ use crate::declarations::Declarations;
 use crate::execute::{ChangeList, PlanRun};
 use crate::faces::OperatorFaces;
 use crate::failure::{StepFailure, StepResult};
+use crate::handles::SetupHandles;
 use crate::history::{FileStage, SetupHistory, StartDuty, digest_of};
 use crate::plan::{RunTerms, SetupPlan, SetupPlanner};
+use crate::switch::closure_warnings;
 
 /// The attempts in a row that may fail for a passing cause without progress. Their pauses add up to about ten seconds.
 const STALLED_MAX: u32 = 10;
@@ -48,7 +51,7 @@ pub(crate) enum RunEnd {
 
 /// The state that the attempts of a run share.
 struct FileRun<'a> {
-    control: &'a Control,
+    control: &'a SetupHandles,
     setup: &'a LoadedSetup,
     cause: RunCause,
     digest: &'a str,
@@ -63,7 +66,7 @@ fn unread(failure: StepFailure) -> SetupError {
 
 /// Notes that a start has read its file, and returns its duty.
 async fn note_start(
-    control: &Control,
+    control: &SetupHandles,
     digest: &str,
     declared: &Declarations,
 ) -> StepResult<StartDuty> {
@@ -75,6 +78,62 @@ async fn note_start(
         }
     };
     Ok(SetupHistory::change(control, &see).await?.duty(digest))
+}
+
+impl<'a> FileRun<'a> {
+    fn new(
+        control: &'a SetupHandles,
+        setup: &'a LoadedSetup,
+        digest: &'a str,
+        cause: RunCause,
+    ) -> Self {
+        Self { control, setup, cause, digest, done: ChangeList::default(), remaining: usize::MAX }
+    }
+
+    fn execution<'r>(&'r mut self, faces: &'r OperatorFaces) -> PlanRun<'r> {
+        PlanRun {
+            control: self.control,
+            faces,
+            rule: self.cause.terms().rule,
+            start_digest: matches!(self.cause, RunCause::Start).then_some(self.digest),
+            done: &mut self.done,
+            step: "the note that it is being applied".to_owned(),
+        }
+    }
+
+    fn stopped(&self, step: &str, cause: Refusal) -> SetupError {
+        let step = format!("{}: {step}", self.setup.lines.name);
+        SetupError::Stopped { step, done: self.done.changes.len(), cause }
+    }
+
+    async fn revoke(
+        &mut self,
+        faces: &OperatorFaces,
+        scope: RevocationScope,
+    ) -> Result<(), SetupError> {
+        let file = &self.setup.file;
+        let revoked = Box::pin(self.execution(faces).revoke(file, scope)).await;
+        revoked.map_err(|failure| self.stopped("a revocation", failure.into_refusal()))
+    }
+
+    /// Ends a run that has failed for good: applies the revocations that were left to the switch, and names all changes.
+    async fn give_up(&mut self, faces: &OperatorFaces, error: SetupError) -> SetupError {
+        let revoked = self.revoke(faces, RevocationScope::All).await;
+        match (error, revoked) {
+            (SetupError::Refused(_), Err(failure)) => failure,
+            (SetupError::Refused(mut refusal), Ok(())) => {
+                refusal.applied = self.done.changes.iter().map(ToString::to_string).collect();
+                refusal.into()
+            }
+            (SetupError::Unread(cause), _) if !self.done.changes.is_empty() => {
+                self.stopped("a read of the cluster", cause)
+            }
+            (SetupError::Stopped { step, cause, .. }, _) => {
+                SetupError::Stopped { step, done: self.done.changes.len(), cause }
+            }
+            (error @ SetupError::Unread(_), _) => error,
+        }
+    }
 }
 
 impl RunCause {
@@ -95,7 +154,7 @@ impl ClusterSetup {
     /// A plan without faults.
     async fn plan(
         &self,
-        control: &Control,
+        control: &SetupHandles,
         setup: &LoadedSetup,
         terms: RunTerms,
     ) -> Result<SetupPlan, SetupError> {
@@ -109,7 +168,7 @@ impl ClusterSetup {
 
     async fn plan_all(
         &self,
-        control: &Control,
+        control: &SetupHandles,
         setup: &LoadedSetup,
         terms: RunTerms,
     ) -> StepResult<SetupPlan> {
@@ -137,20 +196,13 @@ impl ClusterSetup {
 
     pub(crate) async fn run(
         &self,
-        control: &Control,
+        control: &SetupHandles,
         setup: &LoadedSetup,
         digest: &str,
         cause: RunCause,
     ) -> Result<RunEnd, SetupError> {
         let _turn = self.turn.lock().await;
-        let mut run = FileRun {
-            control,
-            setup,
-            cause,
-            digest,
-            done: ChangeList::default(),
-            remaining: usize::MAX,
-        };
+        let mut run = FileRun::new(control, setup, digest, cause);
         let mut stalled = 0;
         let mut least_remaining = usize::MAX;
         let mut stop = None;
@@ -170,10 +222,50 @@ impl ClusterSetup {
             let is_stop = matches!(error, SetupError::Stopped { .. });
             if stalled >= attempts_max {
                 // The other errors say that nothing was changed.
-                return Err(if is_stop { error } else { stop.unwrap_or(error) });
+                let error = if is_stop { error } else { stop.unwrap_or(error) };
+                return Err(run.give_up(&self.faces, error).await);
             }
             stop = if is_stop { Some(error) } else { stop };
             control.runtime.clock.sleep(PAUSES.nth_pause(stalled - 1)).await;
+        }
+    }
+
+    /// For a start whose file the reader has refused: applies the revocations in the part that was read.
+    pub(crate) async fn revoke_only(
+        &self,
+        control: &SetupHandles,
+        part: &LoadedSetup,
+    ) -> Result<Vec<SetupChange>, SetupError> {
+        let _turn = self.turn.lock().await;
+        let digest = &digest_of(control, &part.file).await.map_err(unread)?;
+        let declared = Declarations::of(&part.file);
+        let mut run = FileRun::new(control, part, digest, RunCause::Start);
+        if note_start(control, digest, &declared).await.map_err(unread)? == StartDuty::Apply {
+            run.revoke(&self.faces, RevocationScope::All).await?;
+        }
+        Ok(run.done.changes)
+    }
+
+    /// The operation `apply`.
+    pub(crate) async fn apply_file(
+        &self,
+        control: &SetupHandles,
+        request: &ApplySetup,
+    ) -> Result<SetupReport, SetupError> {
+        let cause = RunCause::Operator { prunes: request.prune };
+        if request.dry_run {
+            let plan = self.plan(control, &request.setup, cause.terms()).await?;
+            let mut list = ChangeList::default();
+            plan.changes().for_each(|change| list.add(change));
+            closure_warnings(&plan, control.batch_max_ops).iter().for_each(|it| list.add(it));
+            return Ok(SetupReport { changes: list.changes, kept: plan.kept });
+        }
+        let digest = digest_of(control, &request.setup.file).await.map_err(unread)?;
+        match self.run(control, &request.setup, &digest, cause).await? {
+            RunEnd::Applied(report) => Ok(report),
+            RunEnd::Skipped(_) => {
+                Err(unread(StepFailure::new(ErrorKind::Internal, "an operator's file was skipped")))
+            }
         }
     }
 
@@ -187,6 +279,7 @@ impl ClusterSetup {
                 duty => return Ok(RunEnd::Skipped(duty)),
             }
         }
+        run.revoke(&self.faces, RevocationScope::Callers).await?;
         let mut plan = self.plan(control, setup, cause.terms()).await?;
         if is_start {
             // Read after the plan: a run drops a declaration before its first step, so no half-made bucket is kept.
@@ -194,15 +287,8 @@ impl ClusterSetup {
             history.settings.keep_changes_by_hand(&mut plan, &mut declared);
         }
         run.remaining = plan.changes().count();
-        let renews = !is_start && run.remaining > 0;
-        let mut execution = PlanRun {
-            control,
-            faces: &self.faces,
-            rule: cause.terms().rule,
-            start_digest: is_start.then_some(digest),
-            done: &mut run.done,
-            step: "the note that it is being applied".to_owned(),
-        };
+        let renews = !is_start && (run.remaining > 0 || !run.done.changes.is_empty());
+        let mut execution = run.execution(&self.faces);
         let executed = async {
             let begin = |history: &mut SetupHistory| {
                 if !is_start || history.duty(digest) == StartDuty::Apply {
@@ -236,12 +322,8 @@ impl ClusterSetup {
             SetupHistory::change(control, &complete).await
         };
         if let Err(failure) = Box::pin(executed).await {
-            let step = format!("{}: {}", setup.lines.name, execution.step);
-            return Err(SetupError::Stopped {
-                step,
-                done: run.done.changes.len(),
-                cause: failure.into_refusal(),
-            });
+            let step = execution.step;
+            return Err(run.stopped(&step, failure.into_refusal()));
         }
         Ok(RunEnd::Applied(SetupReport {
             changes: std::mem::take(&mut run.done).changes,
@@ -257,20 +339,7 @@ impl SetupService for ClusterSetup {
         control: &Control,
         request: &ApplySetup,
     ) -> Result<SetupReport, SetupError> {
-        let cause = RunCause::Operator { prunes: request.prune };
-        if request.dry_run {
-            let plan = self.plan(control, &request.setup, cause.terms()).await?;
-            let mut list = ChangeList::default();
-            plan.changes().for_each(|change| list.add(change));
-            return Ok(SetupReport { changes: list.changes, kept: plan.kept });
-        }
-        let digest = digest_of(control, &request.setup.file).await.map_err(unread)?;
-        match self.run(control, &request.setup, &digest, cause).await? {
-            RunEnd::Applied(report) => Ok(report),
-            RunEnd::Skipped(_) => {
-                Err(unread(StepFailure::new(ErrorKind::Internal, "an operator's file was skipped")))
-            }
-        }
+        self.apply_file(&SetupHandles::of(control), request).await
     }
 
     async fn export(
@@ -278,7 +347,7 @@ impl SetupService for ClusterSetup {
         control: &Control,
         scope: ExportScope,
     ) -> Result<SetupExport, SetupError> {
-        crate::export::export(control, &self.faces, &scope).await.map_err(unread)
+        crate::export::export(&SetupHandles::of(control), &self.faces, &scope).await.map_err(unread)
     }
 
     fn identity_states(

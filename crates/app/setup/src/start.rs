@@ -1,6 +1,6 @@
 //! `serve --setup`. A file that cannot be applied never stops the server: health names the cause, and a worker tries again.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,8 +8,9 @@ use control::Control;
 use control::health::{Findings, HealthCheck, ServerHealth};
 use parking_lot::Mutex;
 use runtime::{BlockingPool, Progress, Worker};
-use setup_file::LoadedSetup;
+use setup_file::{LoadedSetup, RefusedFile};
 
+use crate::handles::SetupHandles;
 use crate::history::{SetupHistory, StartDuty, digest_of};
 use crate::service::{ClusterSetup, RunCause, RunEnd};
 
@@ -81,7 +82,9 @@ impl StartFile {
 
     /// The notes come from the history, so each machine has them, also after a restart.
     async fn show_differences(&self, digest: String) -> Result<RetryState, String> {
-        let history = SetupHistory::read(&self.control).await.map_err(|failure| failure.message)?;
+        let history = SetupHistory::read(&SetupHandles::of(&self.control))
+            .await
+            .map_err(|failure| failure.message)?;
         let name = self.path.display();
         let mut notes = Vec::new();
         if let Some(kept) = history.kept(&digest) {
@@ -113,21 +116,46 @@ impl StartFile {
         ))
     }
 
+    /// The outer error says that the file does not answer.
+    async fn read(
+        &self,
+        read: fn(&Path) -> Result<LoadedSetup, RefusedFile>,
+    ) -> Result<Result<LoadedSetup, RefusedFile>, String> {
+        let path = self.path.clone();
+        let read = self.reader.run(move || read(&path));
+        let read = runtime::timeout(&*self.control.runtime.clock, READ_WAIT, read).await;
+        let name = self.path.display();
+        read.and_then(Result::ok)
+            .ok_or_else(|| format!("{name} or one of its secrets does not answer"))
+    }
+
+    /// Applies what revocations a malformed file has, and returns the text of its refusal.
+    async fn refuse(&self, mut refusal: RefusedFile) -> String {
+        let Ok(Ok(part)) = self.read(LoadedSetup::read_revocations).await else {
+            return refusal.to_string();
+        };
+        match Box::pin(self.setup.revoke_only(&SetupHandles::of(&self.control), &part)).await {
+            Ok(changes) => {
+                refusal.applied = changes.iter().map(ToString::to_string).collect();
+                refusal.to_string()
+            }
+            Err(error) => format!("{refusal}\n  {error}"),
+        }
+    }
+
     /// Returns the file's digest.
     async fn apply(&self) -> Result<String, String> {
-        let control = &*self.control;
+        let control = &SetupHandles::of(&self.control);
         let name = self.path.display();
-        let path = self.path.clone();
-        let read = self.reader.run(move || LoadedSetup::read(&path));
-        let read =
-            runtime::timeout(&*control.runtime.clock, READ_WAIT, read).await.and_then(Result::ok);
-        let read = read.ok_or_else(|| format!("{name} or one of its secrets does not answer"))?;
-        let loaded = read.map_err(|refusal| refusal.to_string())?;
+        let loaded = match self.read(LoadedSetup::read).await? {
+            Ok(loaded) => loaded,
+            Err(refusal) => return Err(self.refuse(refusal).await),
+        };
         let digest = digest_of(control, &loaded.file).await.map_err(|failure| failure.message)?;
         let end = Box::pin(self.setup.run(control, &loaded, &digest, RunCause::Start)).await;
         let end = end.map_err(|error| error.to_string())?;
         // Another machine may have made the file's keys a moment ago.
-        control.keyring.access_keys.load().await.map_err(|error| error.to_string())?;
+        self.control.keyring.access_keys.load().await.map_err(|error| error.to_string())?;
         match end {
             RunEnd::Applied(report) => {
                 report.changes.iter().for_each(|change| tracing::info!("set-up: {change}"));

@@ -2,7 +2,6 @@
 
 use api_s3::BucketSetting;
 use bucket_keys::KeyName;
-use control::Control;
 use control::accounting::quotas::{LimitValue, parse_limits};
 use iam::reconcile::ConflictRule;
 use quotas::TenantLimits;
@@ -13,16 +12,17 @@ use tenancy::holdings;
 use tenancy::policy::acl::PublicAccessBlock;
 use types::{AccountId, TenantName};
 
+use crate::access::{AccessSetting, AccessTarget};
 use crate::accounts::AccountNumbers;
 use crate::buckets::documents::PUBLIC_ACCESS_BLOCK;
+use crate::closure;
 use crate::failure::StepResult;
+use crate::handles::SetupHandles;
 use crate::history::SetupHistory;
 use crate::plan::{CopySetting, FileTenant, SetupPlanner, StepAction, StepPhase};
 
 /// Each has its own step, because a start may keep some of them.
-const SETTINGS: [(&str, CopySetting); 4] = [
-    ("limit", |to, from| to.limit.clone_from(&from.limit)),
-    ("public_access_block", |to, from| to.public_access_block = from.public_access_block),
+const SETTINGS: [(&str, CopySetting); 2] = [
     ("uses_acls", |to, from| to.uses_acls = from.uses_acls),
     ("email", |to, from| to.email.clone_from(&from.email)),
 ];
@@ -49,7 +49,12 @@ impl SetupPlanner<'_> {
         for (label, setup) in declared {
             let top = FieldPath::default();
             let path = label.map_or(top.clone(), |label| top.join("tenants").join(label));
-            let Some(found) = self.find_tenant(&path, label, setup).await? else { continue };
+            let Some(mut found) = self.find_tenant(&path, label, setup).await? else { continue };
+            let mut is_closed = false;
+            if let Some(stored) = &mut found.stored {
+                is_closed = closure::is_closed(stored.limit.as_deref());
+                stored.limit = closure::opened(stored.limit.take());
+            }
             if let Some(label) = label
                 && self.terms.rule == ConflictRule::Merge
                 && found.stored.is_none()
@@ -67,10 +72,11 @@ impl SetupPlanner<'_> {
                 label: label.cloned(),
                 path,
                 setup,
-                numbers: AccountNumbers { own: found.id, root: self.control.root_account() },
+                numbers: AccountNumbers { own: found.id, root: self.control.root_account },
                 exists: found.stored.is_some(),
                 settings: found.stored.clone().unwrap_or_default(),
                 blocked_policies: block.is_some_and(|it| it.blocks_policy),
+                is_closed,
             };
             self.set_settings(&mut tenant).await?;
             self.tenant_steps(&tenant, found).await?;
@@ -86,7 +92,7 @@ impl SetupPlanner<'_> {
         setup: &TenantSetup,
     ) -> StepResult<Option<FoundTenant>> {
         let kv = &*self.control.kv;
-        let called = label.map_or(Ok(Tenant::Number(self.control.root_account())), |it| it.parse());
+        let called = label.map_or(Ok(Tenant::Number(self.control.root_account)), |it| it.parse());
         let Some(called) = self.accept(path, called) else { return Ok(None) };
         let at = path.join("account");
         let number = match setup.account.as_ref().map(|it| it.0.parse()) {
@@ -172,6 +178,22 @@ impl SetupPlanner<'_> {
                 StepAction::CreateTenant(found.name, wanted),
             ),
             Some(stored) => {
+                let mut restrict = |field, setting| {
+                    self.add_access(&subject, field, AccessTarget::Tenant, setting)
+                };
+                if wanted.limit != stored.limit {
+                    restrict("limit", AccessSetting::Policy(wanted.limit.clone()));
+                }
+                if wanted.public_access_block != stored.public_access_block {
+                    restrict(
+                        PUBLIC_ACCESS_BLOCK.field,
+                        AccessSetting::Block(wanted.public_access_block),
+                    );
+                }
+                if tenant.is_closed {
+                    let field = "access (opens, after a run that did not finish)";
+                    restrict(field, AccessSetting::Policy(wanted.limit.clone()));
+                }
                 for (field, copy) in SETTINGS {
                     let mut changed = stored.clone();
                     copy(&mut changed, &wanted);
@@ -205,7 +227,7 @@ impl SetupPlanner<'_> {
     }
 }
 
-async fn stored_limits(control: &Control, account: AccountId) -> StepResult<TenantLimits> {
+async fn stored_limits(control: &SetupHandles, account: AccountId) -> StepResult<TenantLimits> {
     Ok(control.quotas.list().await?.remove(&account).unwrap_or_default())
 }
 
@@ -262,7 +284,7 @@ pub(crate) fn block_document(block: PublicAccessBlock) -> AwsDocument {
 
 /// The tenant itself, without its identities and data.
 pub(crate) async fn export(
-    control: &Control,
+    control: &SetupHandles,
     tenant: &Account,
     numbers: AccountNumbers,
     limits: TenantLimits,
@@ -273,12 +295,12 @@ pub(crate) async fn export(
     for key in kms_keys.iter().filter(|key| !key.is_enabled) {
         notes.push(format!("KMS key {}: that it is disabled", key.name));
     }
-    let is_named = tenant.name.is_some() && tenant.id != control.root_account();
+    let is_named = tenant.name.is_some() && tenant.id != control.root_account;
     Ok(TenantSetup {
         account: is_named.then(|| PlainValue(tenant.id.to_string())),
         email: email.as_ref().map(ToString::to_string),
         uses_acls: uses_acls.then_some(true),
-        limit: limit.as_deref().map(|text| numbers.portable_policy(text)),
+        limit: closure::opened(limit.clone()).map(|text| numbers.portable_policy(&text)),
         public_access_block: public_access_block.map(block_document),
         quota: quota_of(limits),
         kms_keys: kms_keys.iter().map(|key| key.name.to_string()).collect(),

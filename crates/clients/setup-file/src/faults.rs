@@ -34,13 +34,15 @@ pub struct FileLines {
     lines: BTreeMap<String, usize>,
 }
 
-/// A file that is refused whole.
+/// A file that is refused, apart from its revocations.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RefusedFile {
     /// The name of the file.
     pub name: String,
     /// At least one, in the order of their lines.
     pub faults: Vec<FileFault>,
+    /// The changes that were made all the same, as they are printed.
+    pub applied: Vec<String>,
 }
 
 impl FieldPath {
@@ -54,6 +56,12 @@ impl FieldPath {
 
     pub(crate) fn depth(&self) -> usize {
         self.0.len()
+    }
+
+    /// Whether it leads into a setting of an identity, bucket, table or queue, such as `buckets.photos.cors`.
+    pub(crate) fn is_within_setting(&self) -> bool {
+        let is_of_other_tenant = self.0.first().is_some_and(|name| name == "tenants");
+        self.depth() > if is_of_other_tenant { 5 } else { 3 }
     }
 }
 
@@ -102,7 +110,7 @@ impl FileLines {
     /// The refusal of the file for these faults.
     pub fn refusal(&self, mut faults: Vec<FileFault>) -> RefusedFile {
         faults.sort_by_key(|fault| fault.line);
-        RefusedFile { name: self.name.clone(), faults }
+        RefusedFile { name: self.name.clone(), faults, applied: Vec::new() }
     }
 }
 
@@ -127,13 +135,23 @@ impl fmt::Display for FileFault {
 
 impl fmt::Display for RefusedFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} is refused, and nothing was changed", self.name)?;
+        let effect = match self.applied.is_empty() {
+            true => "nothing was changed",
+            false => "only the changes below were made",
+        };
+        write!(f, "{} is refused, and {effect}", self.name)?;
         for fault in self.faults.iter().take(FAULTS_SHOWN) {
             write!(f, "\n  {fault}")?;
         }
-        match self.faults.len().saturating_sub(FAULTS_SHOWN) {
+        if let more @ 1.. = self.faults.len().saturating_sub(FAULTS_SHOWN) {
+            write!(f, "\n  and {more} more faults")?;
+        }
+        for change in self.applied.iter().take(FAULTS_SHOWN) {
+            write!(f, "\n  done: {}", change.replace(char::is_control, " "))?;
+        }
+        match self.applied.len().saturating_sub(FAULTS_SHOWN) {
             0 => Ok(()),
-            more => write!(f, "\n  and {more} more faults"),
+            more => write!(f, "\n  and {more} more changes"),
         }
     }
 }

@@ -10,6 +10,7 @@ mod callers;
 mod faults;
 mod model;
 mod reader;
+mod revocations;
 mod syntax;
 mod values;
 

@@ -12,8 +12,8 @@ use serde_path_to_error::Segment;
 
 use crate::faults::{FieldPath, FileFault, FileLines, RefusedFile};
 use crate::model::{SetupFile, TenantSetup};
-use crate::syntax;
 use crate::values::SecretValue;
+use crate::{revocations, syntax};
 
 /// The longest file. With its lines, it fits into one message of the control socket.
 pub const FILE_MAX_BYTES: u64 = 8 << 20;
@@ -39,6 +39,8 @@ pub struct SecretSources<'a> {
     pub variable: &'a dyn Fn(&str) -> Option<String>,
 }
 
+type FileParser = fn(&str, &[u8], &SecretSources<'_>) -> Result<LoadedSetup, RefusedFile>;
+
 impl std::fmt::Debug for LoadedSetup {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         self.lines.fmt(f)
@@ -60,6 +62,29 @@ impl LoadedSetup {
     /// # Errors
     /// [`RefusedFile`].
     pub fn read(path: &Path) -> Result<Self, RefusedFile> {
+        Self::read_by(path, Self::parse)
+    }
+
+    /// As [`Self::read`], but only the keys and the disabled users and groups, as far as they are well-formed. A start
+    /// takes the revocations of a refused file from them.
+    ///
+    /// # Errors
+    /// The file cannot be read, or is neither TOML nor JSON.
+    pub fn read_revocations(path: &Path) -> Result<Self, RefusedFile> {
+        Self::read_by(path, Self::parse_revocations)
+    }
+
+    pub(crate) fn parse_revocations(
+        name: &str,
+        bytes: &[u8],
+        sources: &SecretSources<'_>,
+    ) -> Result<Self, RefusedFile> {
+        let mut lines = FileLines::named(name);
+        let tree = syntax::parse(bytes, &mut lines).map_err(|fault| lines.refusal(vec![fault]))?;
+        Ok(Self { file: revocations::of_file(&tree, sources), lines })
+    }
+
+    fn read_by(path: &Path, parse: FileParser) -> Result<Self, RefusedFile> {
         let is_piped = path == Path::new("-");
         let name = if is_piped { "standard input".into() } else { path.to_string_lossy() };
         let bytes = match is_piped {
@@ -72,11 +97,7 @@ impl LoadedSetup {
             lines.refusal(vec![lines.fault(&FieldPath::default(), cause)])
         })?;
         let dir = path.parent().map(Path::to_owned).unwrap_or_default();
-        Self::parse(
-            &name,
-            &bytes,
-            &SecretSources { dir, variable: &|name| std::env::var(name).ok() },
-        )
+        parse(&name, &bytes, &SecretSources { dir, variable: &|name| std::env::var(name).ok() })
     }
 
     /// Parses the content of the file `name`.
@@ -204,7 +225,7 @@ fn secrets_of<'a>(
 
 impl SecretSources<'_> {
     /// The messages leave the path and the name out: a user may have put the secret itself there.
-    fn resolve(&self, value: &SecretValue) -> Result<String, String> {
+    pub(crate) fn resolve(&self, value: &SecretValue) -> Result<String, String> {
         let text = match value {
             SecretValue::Text(text) => return Ok(text.clone()),
             SecretValue::Env(name) => (self.variable)(name).ok_or("its variable is not set")?,

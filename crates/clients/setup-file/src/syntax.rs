@@ -11,6 +11,10 @@ use toml::de::{DeTable, DeValue};
 use crate::faults::{FieldPath, FileFault, FileLines};
 
 const DEPTH_MAX: usize = 32;
+/// A value takes hundreds of bytes of the server's memory, however short its text is.
+const FILE_VALUES_MAX: usize = 200_000;
+/// The server converts a setting several times. The most lifecycle rules that S3 takes, with filters, have fewer values.
+const SETTING_VALUES_MAX: usize = 32_768;
 
 /// Builds the tree of one text.
 struct TreeBuilder<'a> {
@@ -18,6 +22,9 @@ struct TreeBuilder<'a> {
     /// The offset of each line end.
     line_ends: Vec<usize>,
     lines: &'a mut FileLines,
+    file_values: usize,
+    /// The number of values so far within the present setting.
+    setting_values: usize,
 }
 
 /// The members of a JSON object in their order, repeated ones included.
@@ -61,12 +68,14 @@ fn with_strings(text: &str) -> impl Iterator<Item = (usize, char, bool)> {
 fn without_comments(text: &str) -> String {
     let mut plain = String::new();
     let mut rest = text;
+    // The distance of the last `*/` from the end. A search from each `/*` would take quadratic time.
+    let last_end = text.rfind("*/").map(|at| text.len() - at);
     loop {
         // The colon keeps a URL between typographic quotes.
         let opens = |at: usize| {
             (rest[at..].starts_with("//") && !rest[..at].ends_with(':'))
                 || (rest[at..].starts_with("/*")
-                    && rest[at + 2..].contains("*/")
+                    && last_end.is_some_and(|distance| distance <= rest.len() - at - 2)
                     && is_after_gap(&rest[..at]))
         };
         let found = with_strings(rest).find(|(at, c, is_text)| *c == '/' && !is_text && opens(*at));
@@ -103,7 +112,7 @@ fn json_fault(error: &serde_json::Error) -> String {
 impl<'a> TreeBuilder<'a> {
     fn new(text: &'a str, lines: &'a mut FileLines) -> Self {
         let line_ends = text.match_indices('\n').map(|(at, _)| at).collect();
-        Self { text, line_ends, lines }
+        Self { text, line_ends, lines, file_values: 0, setting_values: 0 }
     }
 
     fn line_at(&self, offset: usize) -> usize {
@@ -112,10 +121,18 @@ impl<'a> TreeBuilder<'a> {
 
     fn enter(&mut self, path: &FieldPath, offset: usize) -> Result<(), FileFault> {
         self.lines.note(path, self.line_at(offset));
-        match path.depth() <= DEPTH_MAX {
-            true => Ok(()),
-            false => Err(at_line(self.line_at(offset), "the fields are nested too deeply")),
-        }
+        self.file_values += 1;
+        self.setting_values = if path.is_within_setting() { self.setting_values + 1 } else { 0 };
+        let cause = if path.depth() > DEPTH_MAX {
+            "the fields are nested too deeply".to_owned()
+        } else if self.setting_values > SETTING_VALUES_MAX {
+            format!("this setting has more than {SETTING_VALUES_MAX} values")
+        } else if self.file_values > FILE_VALUES_MAX {
+            format!("the file has more than {FILE_VALUES_MAX} values: split it by tenants")
+        } else {
+            return Ok(());
+        };
+        Err(at_line(self.line_at(offset), &cause))
     }
 
     fn json_root(mut self) -> Result<Value, FileFault> {

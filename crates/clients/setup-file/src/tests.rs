@@ -91,6 +91,42 @@ fn a_refusal_has_line_and_cause_and_no_secret() {
 }
 
 #[test]
+fn the_values_of_a_setting_and_of_a_file_are_bounded() {
+    let file = |buckets: usize, values: usize| {
+        let bucket = json!({ "cors": { "CORSRules": vec![0; values] } });
+        let buckets = (0..buckets).map(|number| (number.to_string(), bucket.clone()));
+        json!({ "tenants": { "a": { "buckets": serde_json::Map::from_iter(buckets) } } })
+            .to_string()
+    };
+    assert!(parse(file(2, 30_000).as_bytes()).is_ok());
+    assert!(parse(file(1, 33_000).as_bytes()).unwrap_err().contains("this setting has more than"));
+    assert!(parse(file(7, 30_000).as_bytes()).unwrap_err().contains("the file has more than"));
+}
+
+#[test]
+fn a_refused_file_still_gives_its_revocations() {
+    let text = r#"
+        bucket = "a misspelt field"
+        [users.app]
+        disabled = true
+        policies = 1
+        keys = [{ id = "app", secret = { env = "UNSET" }, disabled = true }, { secret = "without an id" }]
+        [tenants.acme]
+        keys = [{ id = "acme", secret = "hunter3hunter3", expires = 2020-01-01T00:00:00Z }]
+    "#;
+    assert!(parse(text.as_bytes()).is_err());
+    let sources = SecretSources { dir: PathBuf::from("/nonexistent"), variable: &|_| None };
+    let read = LoadedSetup::parse_revocations("f", text.as_bytes(), &sources).expect("TOML");
+    let acme =
+        json!({ "id": "acme", "secret": "hunter3hunter3", "expires": "2020-01-01T00:00:00Z" });
+    let expected = json!({
+        "users": { "app": { "disabled": true, "keys": [{ "id": "app", "disabled": true }] } },
+        "tenants": { "acme": { "keys": [acme] } },
+    });
+    assert_eq!(json!(read.file), expected);
+}
+
+#[test]
 fn the_published_schema_is_current() {
     let published = include_str!("../../../../docs/reference/setup.schema.json");
     assert!(

@@ -24,8 +24,8 @@ pub use nats::NatsOptions;
 pub use queues::{
     BATCH_MAX_BYTES, BATCH_MAX_MESSAGES, DeadLetterSources, EventQueue, KeptQueue, MOVES_KEPT,
     MessageAttribute, MessageClaim, MessageContent, MessageReceipt, MessageState, MoveFailure,
-    MoveState, MoveTask, NewMessage, NewMove, PeekedMessage, PeekedPage, QueueFault, QueueFill,
-    QueueHolding, QueueLength, QueueLimit, QueueMover, QueuePermission, QueueSettings,
+    MoveState, MoveTask, NewMessage, NewMove, PeekedMessage, PeekedPage, QUEUES_MAX, QueueFault,
+    QueueFill, QueueHolding, QueueLength, QueueLimit, QueueMover, QueuePermission, QueueSettings,
     QueueSweeper, QueuedMessage, ReceiveOptions, RedrivePolicy, check_queues, queue_definition,
     queue_holdings,
 };

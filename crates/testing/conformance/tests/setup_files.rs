@@ -17,6 +17,12 @@ fn a_start_applies_its_file_and_revives_nothing() {
 }
 
 #[test]
+fn access_is_taken_away_despite_a_kill_or_a_refusal() {
+    soak::needs!(Python);
+    run("Revocations");
+}
+
+#[test]
 fn a_rollback_keeps_the_set_up_and_the_next_upgrade_revives_no_key() {
     soak::needs!(Python);
     run("Rollbacks");

@@ -187,7 +187,12 @@ impl Transaction<'_> {
             }
             Some(StoredEntity { identity, .. }) if kind == EntityKind::User => {
                 // As after IAM's own operations, the role sessions from before it was disabled do not return.
-                if self.is_disabled(&identity.record).await? && !self.is_disabled(&record).await? {
+                // Its groups may change in the same commit, so their stored state cannot overrule its own flag.
+                let is_enabled = identity.record.is_disabling() && !record.is_disabling();
+                if is_enabled
+                    || (self.is_disabled(&identity.record).await?
+                        && !self.is_disabled(&record).await?)
+                {
                     self.revoke_role_sessions(&record.head().id).await?;
                 }
             }

@@ -12,7 +12,7 @@ use types::{AccessKeyId, AccountId};
 use super::digest_of;
 use super::state::{KeyState, is_same_option};
 use crate::transaction::Transaction;
-use crate::{EntityKind, IamResult, ImportMark};
+use crate::{EntityKind, IamError, IamResult, ImportMark};
 
 /// A replaced secret may still be in use elsewhere, so its hash is slow to guess.
 const RETIRED_ROUNDS: NonZeroU32 = NonZeroU32::new(20_000).expect("not zero");
@@ -75,6 +75,15 @@ impl StoredKey {
             || (may_return && wanted.secret.as_ref().is_some_and(|it| self.is_retired(it, retired)))
     }
 
+    /// The refusal of a source that gives the key to another holder.
+    pub(super) fn taken(&self, id: &AccessKeyId) -> IamError {
+        let holder =
+            self.user.as_ref().map_or("root".to_owned(), |name| format!("the user {name}"));
+        IamError::AlreadyExists(format!(
+            "the access key id {id} is taken by {holder}: list the key there, or choose another id"
+        ))
+    }
+
     fn is_retired(&self, secret: &Secret, retired: &[String]) -> bool {
         retired.contains(&retired_hash(self.listed.account, self.listed.id.as_str(), secret))
     }
@@ -82,12 +91,13 @@ impl StoredKey {
     /// The settings of `wanted` that only take access away; the others are left open.
     ///
     /// A secret is among them only if it is known to be new: a file has had another one before, or the key is still as
-    /// the server has drawn it. Else it may be the very secret that an operator has replaced.
+    /// the server has drawn it. Else it may be the very secret that an operator has replaced. A key that a file has had
+    /// is known by its id alone, because its user may have been renamed.
     pub(super) fn revocation(&self, wanted: &KeyState, retired: &[String]) -> KeyState {
         let KeySettings { secret, is_disabled, policy, expires_at, .. } = wanted.settings.clone();
         let limits = &self.listed.limits;
-        let knows_past = !retired.is_empty() || self.listed.generation.is_none();
-        let may_rotate = self.replaced_secret.is_some() && self.user == wanted.user && knows_past;
+        let is_as_drawn = self.listed.generation.is_none() && self.user == wanted.user;
+        let may_rotate = self.replaced_secret.is_some() && (!retired.is_empty() || is_as_drawn);
         let expiry = expires_at.flatten();
         let settings = KeySettings {
             secret: secret.filter(|it| may_rotate && !self.is_retired(it, retired)),

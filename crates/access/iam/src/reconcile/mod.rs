@@ -1,13 +1,15 @@
 //! Brings a tenant's identities into wanted states. Set-up files, MinIO's import and `mirror` all use it.
 //!
-//! Each entry changes in one commit, which also stores its [`ImportMark`]. A run can therefore be killed, repeated, or
-//! made by several machines at once, and an entry keeps its id and stays usable while it changes. From the mark, a later
-//! run knows which side has changed, and can keep a change or a removal that was made here.
+//! The commit that changes an entry also stores its [`ImportMark`]. A run can therefore be killed, repeated, or made by
+//! several machines at once, and an entry keeps its id. From the mark, a later run knows which side has changed, and can
+//! keep a change or a removal that was made here. `order` has the steps of a run.
 
 mod entities;
 mod export;
 mod keys;
 mod merge;
+mod order;
+mod revocation;
 mod source;
 mod state;
 
@@ -15,7 +17,6 @@ use std::collections::BTreeMap;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use serde_json::Value;
-use tenancy::access_keys::AccessKeyError;
 use tenancy::formats;
 use types::ErrorKind;
 
@@ -24,8 +25,10 @@ pub use self::export::{ExportedIdentities, KeySecrets};
 use self::keys::StoredKey;
 pub use self::merge::ConflictRule;
 use self::merge::{EntryStep, KeepReason, StoredEntry};
+use self::order::EntryTurn;
+pub use self::order::StagedEntry;
+pub use self::revocation::RevocationScope;
 pub use self::source::ImportSource;
-use self::state::TRUSTS_NONE;
 pub use self::state::{
     EntityState, IdentityState, IdentityStates, KeyState, PolicyName, is_same_policy,
 };
@@ -81,6 +84,10 @@ pub struct IdentityReconciler {
     marks: BTreeMap<ImportedName, ImportMark>,
     /// In a dry run, the number of entities that each kind would have.
     counts: BTreeMap<ImportedKind, usize>,
+    /// The entries whose turn is [`EntryTurn::Joint`].
+    joint: IdentityStates,
+    /// The entries whose turn is [`EntryTurn::Last`].
+    last: IdentityStates,
     /// The result so far.
     pub outcome: ReconcileOutcome,
 }
@@ -98,42 +105,23 @@ struct KeptEntry<'a> {
     reason: String,
 }
 
-impl FoundEntry {
-    /// Its own state with those changes of `wanted` that only take access away, and the names of their fields.
-    fn revocation(
-        &self,
-        wanted: &IdentityState,
-        mark: &ImportMark,
-    ) -> Option<(IdentityState, Vec<&'static str>)> {
-        match (self, wanted) {
-            (Self::Entity(_, Some(stored)), IdentityState::Entity(wanted))
-                if wanted.is_disabled && !stored.state.is_disabled =>
-            {
-                let disabled = EntityState { is_disabled: true, ..stored.state.clone() };
-                Some((disabled.into(), vec!["disabled"]))
-            }
-            (Self::Key(Some(stored)), IdentityState::Key(wanted)) => {
-                let state = stored.revocation(wanted, &mark.retired_secrets);
-                let fields = stored.differences(&state);
-                (!fields.is_empty()).then_some((IdentityState::Key(state), fields))
-            }
-            _ => None,
-        }
-    }
-}
-
 /// The effect of one transaction.
 #[derive(Default)]
 struct EntryResult {
     change: Option<EntryChange>,
     kept: Option<String>,
+    /// Set if and only if the transaction has something to commit.
     mark: Option<ImportMark>,
+    turn: EntryTurn,
 }
 
+/// The writes that a transaction may make.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum PutScope {
     Any,
-    OnlyIfMissing,
+    /// Those that give no caller other rights than it has today, or end all of them.
+    Inert,
+    Revocation(RevocationScope),
 }
 
 fn digest_of(value: &Value) -> String {
@@ -164,6 +152,8 @@ impl IdentityReconciler {
             has_tenant: false,
             marks: BTreeMap::new(),
             counts: BTreeMap::new(),
+            joint: IdentityStates::new(),
+            last: IdentityStates::new(),
             outcome: ReconcileOutcome::default(),
         }
     }
@@ -187,36 +177,7 @@ impl IdentityReconciler {
         )))
     }
 
-    /// Puts all entries but the roles, and creates each missing role in a state in which no caller can assume it. A
-    /// trust policy can then name any of them, also from another tenant. [`Self::finish_roles`] must follow.
-    #[runtime::boxed]
-    pub async fn put_all(&mut self, states: &IdentityStates) -> IamResult<()> {
-        self.require_room(states.keys())?;
-        for (entry, state) in states {
-            match state {
-                IdentityState::Entity(_)
-                    if entry.kind == ImportedKind::Role && self.terms.is_dry => {}
-                IdentityState::Entity(role) if entry.kind == ImportedKind::Role => {
-                    let document = Some(TRUSTS_NONE.to_owned());
-                    let shell = EntityState { document, ..(**role).clone() };
-                    self.put_in(entry, &shell.into(), PutScope::OnlyIfMissing).await?;
-                }
-                _ => self.put(entry, state).await?,
-            }
-        }
-        Ok(())
-    }
-
-    /// Puts the roles.
-    #[runtime::boxed]
-    pub async fn finish_roles(&mut self, states: &IdentityStates) -> IamResult<()> {
-        for (entry, state) in states.iter().filter(|(entry, _)| entry.kind == ImportedKind::Role) {
-            self.put(entry, state).await?;
-        }
-        Ok(())
-    }
-
-    /// Puts one entry, after those that it needs. A fault of the entry goes into the outcome.
+    /// Puts one entry at once, after those that it needs. A fault of the entry goes into the outcome.
     #[runtime::boxed]
     pub async fn put(&mut self, entry: &ImportedName, state: &IdentityState) -> IamResult<()> {
         self.put_in(entry, state, PutScope::Any).await
@@ -297,13 +258,22 @@ impl IdentityReconciler {
             }
             result => result?,
         };
+        match result.turn {
+            EntryTurn::Now => {}
+            EntryTurn::Joint => drop(self.joint.insert(entry.clone(), state.clone())),
+            EntryTurn::Last => drop(self.last.insert(entry.clone(), state.clone())),
+        }
+        self.note(entry, result);
+        Ok(())
+    }
+
+    fn note(&mut self, entry: &ImportedName, result: EntryResult) {
         self.marks.extend(result.mark.map(|mark| (entry.clone(), mark)));
         self.outcome.kept.extend(result.kept.map(|reason| (entry.clone(), reason)));
         if let Some(change) = result.change {
-            // A role that this run has created changes once more.
+            // A group or role that this run has created changes once more.
             self.outcome.written.entry(entry.clone()).or_insert(change);
         }
-        Ok(())
     }
 
     async fn try_put(
@@ -356,16 +326,30 @@ impl IdentityReconciler {
         scope: PutScope,
     ) -> IamResult<Option<EntryResult>> {
         let mut tx = self.iam.begin(&self.actor).await?;
-        let found = tx.find_entry(entry, state).await?;
-        let old_mark = match self.terms.is_dry {
-            true => self.marks.get(entry).cloned(),
-            false => tx.import_mark(entry).await?,
+        let result = match scope {
+            PutScope::Revocation(scope) => {
+                self.decide_revocation(&mut tx, entry, state, scope).await?
+            }
+            _ => Box::pin(self.decide(&mut tx, entry, state, scope)).await?,
         };
-        let mut result = EntryResult::default();
-        let stored = self.compare(entry, &found, state, old_mark.as_ref());
-        if scope == PutScope::OnlyIfMissing && stored.is_some() {
+        if result.mark.is_none() {
             return Ok(Some(result));
         }
+        Ok(tx.commit().await?.map(|()| result))
+    }
+
+    /// Decides about one entry, and adds its writes to the transaction.
+    async fn decide(
+        &self,
+        tx: &mut Transaction<'_>,
+        entry: &ImportedName,
+        state: &IdentityState,
+        scope: PutScope,
+    ) -> IamResult<EntryResult> {
+        let found = tx.find_entry(entry, state).await?;
+        let old_mark = self.mark_of(tx, entry).await?;
+        let mut result = EntryResult::default();
+        let stored = self.compare(entry, &found, state, old_mark.as_ref());
         let source = &self.terms.source;
         if stored.as_ref().is_some_and(|stored| stored.has_additions) {
             result.kept = Some(KeepReason::Extended.text(source.here()));
@@ -378,7 +362,7 @@ impl IdentityReconciler {
         };
         if let Some(reason) = reason_to_keep {
             let Some(stored) = stored.filter(|_| source.is_file()) else {
-                return Ok(Some(EntryResult { kept: Some(reason), ..result }));
+                return Ok(EntryResult { kept: Some(reason), ..result });
             };
             let kept = KeptEntry { found: &found, differences: stored.differences, reason };
             return Box::pin(self.keep_against_file(tx, entry, state, kept, old_mark)).await;
@@ -386,14 +370,14 @@ impl IdentityReconciler {
         let mut mark = old_mark.clone().unwrap_or_default();
         match step {
             // An entry that two sources share keeps following the first.
-            EntryStep::Equal if source.is_foreign(old_mark.as_ref()) => return Ok(Some(result)),
+            EntryStep::Equal if source.is_foreign(old_mark.as_ref()) => return Ok(result),
             // Agreement with a backup must not hide a change that was made here.
-            EntryStep::Equal if source.is_outdated() => return Ok(Some(result)),
+            EntryStep::Equal if source.is_outdated() => return Ok(result),
             EntryStep::Equal => {
                 mark.fingerprint = stored.map(|stored| stored.fingerprint);
                 mark.source = source.id().or(mark.source);
                 if self.terms.is_dry || old_mark.as_ref() == Some(&mark) {
-                    return Ok(Some(result));
+                    return Ok(result);
                 }
             }
             EntryStep::Keep(_) | EntryStep::Write => {
@@ -402,43 +386,57 @@ impl IdentityReconciler {
                     None if old_mark.is_some() => EntryChange::Restored,
                     None => EntryChange::Created,
                 });
-                let state = self.completed(state, &found);
-                self.validate(Some(&tx), entry, &state, Some(&found)).await?;
+                let mut state = self.completed(state, &found);
+                self.validate(Some(tx), entry, &state, Some(&found)).await?;
                 if self.terms.is_dry {
-                    return Ok(Some(result));
+                    return Ok(result);
                 }
-                Box::pin(self.stage(&mut tx, entry, &state, &found, &mut mark)).await?;
+                if scope == PutScope::Inert {
+                    result.turn = EntryTurn::of(entry.kind, &state, &found);
+                }
+                if result.turn != EntryTurn::Now {
+                    let Some(shell) = order::shell_of(&state, &found) else {
+                        return Ok(EntryResult { change: None, ..result });
+                    };
+                    state = shell;
+                }
+                Box::pin(self.stage(tx, entry, &state, &found, &mut mark)).await?;
                 mark.source = source.id();
             }
         }
         self.remember_secret(entry, state, &mut mark);
         tx.stage_import_mark(entry, &mark).await?;
         result.mark = Some(mark);
-        Ok(tx.commit().await?.map(|()| result))
+        Ok(result)
+    }
+
+    /// A dry run has the marks that it would have stored.
+    async fn mark_of(
+        &self,
+        tx: &Transaction<'_>,
+        entry: &ImportedName,
+    ) -> IamResult<Option<ImportMark>> {
+        match self.terms.is_dry {
+            true => Ok(self.marks.get(entry).cloned()),
+            false => tx.import_mark(entry).await,
+        }
     }
 
     /// Leaves an entry different from a file, except for what the file revokes. It also gets a mark, so that no later
     /// start creates it again after its removal.
     async fn keep_against_file(
         &self,
-        mut tx: Transaction<'_>,
+        tx: &mut Transaction<'_>,
         entry: &ImportedName,
         wanted: &IdentityState,
         KeptEntry { found, mut differences, reason }: KeptEntry<'_>,
         old_mark: Option<ImportMark>,
-    ) -> IamResult<Option<EntryResult>> {
+    ) -> IamResult<EntryResult> {
         let mut result = EntryResult::default();
         let mut mark = old_mark.clone().unwrap_or_else(|| self.blank_mark());
-        if let Some((state, fields)) = found.revocation(wanted, &mark) {
-            if let IdentityState::Key(key) = &state {
-                chosen_keys::validate(&entry.name, &key.settings)?;
-            }
-            if !self.terms.is_dry {
-                // The mark keeps its fingerprint, so the change that was made here stays known.
-                let fingerprint = mark.fingerprint.clone();
-                Box::pin(self.stage(&mut tx, entry, &state, found, &mut mark)).await?;
-                mark.fingerprint = fingerprint;
-            }
+        let scope = RevocationScope::All;
+        let fields = self.stage_revocation(tx, entry, wanted, found, scope, &mut mark).await?;
+        if !fields.is_empty() {
             differences.retain(|field| !fields.contains(field));
             result.change = Some(EntryChange::Changed(fields));
         }
@@ -446,15 +444,15 @@ impl IdentityReconciler {
             result.kept = Some(format!("{reason} (it differs in: {})", differences.join(", ")));
         }
         if self.terms.is_dry {
-            return Ok(Some(result));
+            return Ok(result);
         }
         self.remember_secret(entry, wanted, &mut mark);
         if result.change.is_none() && old_mark.as_ref() == Some(&mark) {
-            return Ok(Some(result));
+            return Ok(result);
         }
         tx.stage_import_mark(entry, &mark).await?;
         result.mark = Some(mark);
-        Ok(tx.commit().await?.map(|()| result))
+        Ok(result)
     }
 
     /// Notes the secret that a file has for a key. A later start can then tell a new secret from this one, which an
@@ -600,7 +598,7 @@ impl IdentityReconciler {
                 let id = chosen_keys::validate(&entry.name, &wanted.settings)?;
                 match found {
                     Some(FoundEntry::Key(Some(stored))) if stored.user != wanted.user => {
-                        return Err(AccessKeyError::Taken(id).into());
+                        return Err(stored.taken(&id));
                     }
                     Some(FoundEntry::Key(Some(_))) => {}
                     _ if wanted.settings.secret.is_none() => {

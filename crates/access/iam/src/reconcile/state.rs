@@ -106,7 +106,15 @@ impl From<EntityState> for IdentityState {
 impl IdentityState {
     /// Whether it is a role that a run has created and not yet given its trust.
     pub fn is_unfinished_role(&self) -> bool {
-        matches!(self, Self::Entity(role) if role.document.as_deref() == Some(TRUSTS_NONE))
+        matches!(self, Self::Entity(role) if role.is_unfinished_role())
+    }
+
+    /// Whether it is a user, group or key that may do nothing.
+    pub fn is_disabled(&self) -> bool {
+        match self {
+            Self::Entity(entity) => entity.is_disabled,
+            Self::Key(key) => key.settings.is_disabled == Some(true),
+        }
     }
 
     /// The entries from which this one takes its rights.
@@ -132,6 +140,16 @@ impl EntityState {
     /// Its path.
     pub fn path(&self) -> &str {
         self.path.as_deref().unwrap_or("/")
+    }
+
+    /// A group like this one that neither allows nor denies its members anything.
+    #[must_use]
+    pub fn without_rights(&self) -> Self {
+        Self { path: self.path.clone(), ..Self::default() }
+    }
+
+    pub(super) fn is_unfinished_role(&self) -> bool {
+        self.document.as_deref() == Some(TRUSTS_NONE)
     }
 
     /// One of its canned policies that release 0.3 lacks.

@@ -80,9 +80,10 @@ pub(super) async fn import(call: &AdminCall<'_>) -> AdminResult<AdminReply> {
     }
     // A role that is held back is created without its trust, so that policies can name it.
     wanted.retain(|entry, _| entry.kind == ImportedKind::Role || !held.contains(entry));
-    reconciler.put_all(&wanted).await?;
-    wanted.retain(|entry, _| !held.contains(entry));
-    reconciler.finish_roles(&wanted).await?;
+    reconciler.prepare_all(&wanted).await?;
+    reconciler.commit_changes().await?;
+    held.iter().for_each(|entry| reconciler.hold_back(entry));
+    reconciler.admit().await?;
     report(&reconciler.outcome, &mut result);
     for (entry, state) in &stored {
         let is_copy = source.is_own(reconciler.marks().get(entry));

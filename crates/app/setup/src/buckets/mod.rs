@@ -2,6 +2,7 @@
 
 pub(crate) mod documents;
 mod stored;
+mod substitute;
 
 use std::collections::BTreeMap;
 
@@ -24,9 +25,10 @@ use self::documents::{
 };
 use self::stored::StoredBucket;
 pub(crate) use self::stored::export;
+use crate::access::{AccessSetting, AccessTarget};
 use crate::faces::FaceRequest;
 use crate::failure::{StepFailure, StepResult};
-use crate::plan::{FileTenant, PlanSubject, SetupPlanner, StepAction, StepPhase, denials};
+use crate::plan::{FileTenant, PlanSubject, SetupPlanner, StepAction, StepPhase};
 use crate::queues::{POLICY, QueuePolicies, admits_events};
 use crate::tenants::{block_document, limits_of};
 
@@ -72,7 +74,24 @@ fn of_new_bucket(tenant: &FileTenant<'_>) -> StoredBucket {
     bucket
 }
 
+/// The setting of this kind, if the gate reads it.
+fn access_setting(kind: &SettingKind, wanted: Option<&BucketSetting>) -> Option<AccessSetting> {
+    match wanted {
+        Some(BucketSetting::PublicAccessBlock(block)) => Some(AccessSetting::Block(Some(*block))),
+        Some(BucketSetting::Ownership(ownership)) => {
+            Some(AccessSetting::Ownership(Some(*ownership)))
+        }
+        None if kind.field == PUBLIC_ACCESS_BLOCK.field => Some(AccessSetting::Block(None)),
+        None if kind.field == OWNERSHIP.field => Some(AccessSetting::Ownership(None)),
+        _ => None,
+    }
+}
+
 impl FileBucket<'_> {
+    fn target(&self) -> AccessTarget {
+        AccessTarget::Bucket(self.name.clone())
+    }
+
     /// The bucket's own public access block after the run.
     fn block(&self) -> PublicAccessBlock {
         let field = PUBLIC_ACCESS_BLOCK.field;
@@ -120,16 +139,13 @@ impl SetupPlanner<'_> {
                 continue;
             };
             if !bucket.subject.exists {
-                let request = FaceRequest::bucket(Method::PUT, &bucket.name, None);
-                self.add(StepPhase::Buckets, &bucket.subject, "", StepAction::Send(request));
+                let action = StepAction::CreateBucket(bucket.name.clone());
+                self.add(StepPhase::Buckets, &bucket.subject, "", action);
             }
             for kind in documents::ALL {
                 Box::pin(self.bucket_setting(&bucket, kind, queues)).await?;
-                // A public policy needs the final block, and the other settings must not go without the policy.
-                if kind.field == PUBLIC_ACCESS_BLOCK.field {
-                    self.bucket_policy(&bucket).await?;
-                }
             }
+            Box::pin(self.bucket_policy(&bucket)).await?;
             self.bucket_quota(&bucket);
             if let Some(notification) = bucket.staying_notification(self.terms.prunes) {
                 self.check_events(tenant, &bucket.name, notification, queues);
@@ -222,7 +238,13 @@ impl SetupPlanner<'_> {
         if stored.as_ref() == Ok(&wanted) {
             return Ok(());
         }
+        let access = access_setting(kind, wanted.as_ref());
         let Some(wanted) = wanted else {
+            let field = format!("no {}", kind.field);
+            if let Some(setting) = access {
+                self.add_access(&bucket.subject, &field, bucket.target(), setting);
+                return Ok(());
+            }
             let action = match kind.removal {
                 SettingRemoval::Never => {
                     self.refuse(&path, "a file cannot remove this setting");
@@ -231,12 +253,7 @@ impl SetupPlanner<'_> {
                 SettingRemoval::Emptied => bucket.put(kind, &empty)?,
                 SettingRemoval::Explicit | SettingRemoval::Deleted => bucket.delete(kind.parameter),
             };
-            self.add(
-                StepPhase::BucketSettings,
-                &bucket.subject,
-                &format!("no {}", kind.field),
-                action,
-            );
+            self.add(StepPhase::BucketSettings, &bucket.subject, &field, action);
             return Ok(());
         };
         let field = match wanted {
@@ -246,9 +263,12 @@ impl SetupPlanner<'_> {
             _ => kind.field,
         };
         self.add_setting_needs(bucket, &wanted);
-        match self.obstacle(bucket, &wanted, queues).await? {
-            Some(cause) => self.refuse(&path, cause),
-            None => self.add(
+        match (self.obstacle(bucket, &wanted, queues).await?, access) {
+            (Some(cause), _) => self.refuse(&path, cause),
+            (None, Some(setting)) => {
+                self.add_access(&bucket.subject, field, bucket.target(), setting)
+            }
+            (None, None) => self.add(
                 StepPhase::BucketSettings,
                 &bucket.subject,
                 field,
@@ -276,7 +296,7 @@ impl SetupPlanner<'_> {
         }
     }
 
-    /// A public policy needs the change of each block that refuses it today, and of one that its own steps write.
+    /// A public policy needs the change of each block that refuses it today, and of one that keeps it private.
     fn add_public_needs(&mut self, bucket: &FileBucket<'_>) {
         let subject = &bucket.subject;
         let tenant = subject.tenant;
@@ -444,11 +464,11 @@ impl SetupPlanner<'_> {
             Some(policy) if !policy.is_empty() => subject.tenant.numbers.fill_policy(policy),
             given => {
                 if stored.is_some() && (given.is_some() || self.terms.prunes) {
-                    self.add(
-                        StepPhase::BucketSettings,
+                    self.add_access(
                         subject,
                         "no policy",
-                        bucket.delete("policy"),
+                        bucket.target(),
+                        AccessSetting::Policy(None),
                     );
                 }
                 return Ok(());
@@ -461,32 +481,23 @@ impl SetupPlanner<'_> {
         let path = bucket.path.join("policy");
         let policy = self.check_policy(&path, &text, PolicyKind::Bucket(&bucket.name)).await?;
         let Some(policy) = policy.filter(|_| !is_stored) else { return Ok(()) };
-        let former = denials(stored.unwrap_or_default());
-        if denials(&text).iter().any(|denial| !former.contains(denial)) {
-            self.plan.new_denials.push(subject.setting("policy"));
-        }
-        let request = FaceRequest::bucket(Method::PUT, &bucket.name, Some("policy"));
-        let put = StepAction::Send(request.body(text));
         let block = bucket.block();
         if policy.is_public() {
             self.add_public_needs(bucket);
+            let substitute =
+                substitute::of_policy(self.control, &bucket.name, &text, stored).await?;
+            self.plan.substitutes.extend(substitute.map(|text| (subject.setting("policy"), text)));
         }
+        let put = AccessSetting::Policy(Some(text));
         if policy.is_public()
             && subject.tenant.settings.public_access_block.is_some_and(|it| it.blocks_policy)
         {
             self.refuse(&path, "it is public, which the tenant's public access block refuses");
         } else if !policy.is_public() || !block.blocks_policy {
-            self.add(StepPhase::BucketSettings, subject, "policy", put);
+            self.add_access(subject, "policy", bucket.target(), put);
         } else if block.restricts_buckets && bucket.wanted.contains_key(PUBLIC_ACCESS_BLOCK.field) {
-            // An export has this state if the block came after the policy. The other switch keeps the bucket private meanwhile.
-            let open = block_document(PublicAccessBlock { blocks_policy: false, ..block });
-            for action in [
-                bucket.put(&PUBLIC_ACCESS_BLOCK, &open)?,
-                put,
-                bucket.put(&PUBLIC_ACCESS_BLOCK, &block_document(block))?,
-            ] {
-                self.add(StepPhase::BucketSettings, subject, "policy", action);
-            }
+            // An export has this state if the block came after the policy.
+            self.add_access(subject, "policy", bucket.target(), put);
             self.keep(
                 subject,
                 "its policy is public, but its public access block keeps it private",

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use control::Control;
 use futures::future::try_join_all;
 use http::{Method, Response};
 use quotas::TenantLimits;
@@ -18,6 +17,7 @@ use super::documents::{self, MINIMUM_HEADER, MINIMUM_MEMBER, NOTIFICATION, Setti
 use crate::accounts::AccountNumbers;
 use crate::faces::{FaceRequest, OperatorFaces};
 use crate::failure::{StepFailure, StepResult, unless_code};
+use crate::handles::SetupHandles;
 use crate::tenants::quota_of;
 
 const PAGE_BUCKETS: usize = 1000;
@@ -52,7 +52,10 @@ pub(super) struct StoredBucket {
 }
 
 /// The buckets that the tenant's clients see.
-pub(super) async fn names(control: &Control, account: AccountId) -> StepResult<Vec<BucketName>> {
+pub(super) async fn names(
+    control: &SetupHandles,
+    account: AccountId,
+) -> StepResult<Vec<BucketName>> {
     let mut names = Vec::new();
     let mut after = None;
     loop {
@@ -95,7 +98,7 @@ pub(super) async fn notification(
 
 impl StoredBucket {
     pub(super) async fn read(
-        control: &Control,
+        control: &SetupHandles,
         faces: &OperatorFaces,
         account: AccountId,
         name: &BucketName,
@@ -159,7 +162,7 @@ impl StoredBucket {
 }
 
 pub(crate) async fn export(
-    control: &Control,
+    control: &SetupHandles,
     faces: &OperatorFaces,
     numbers: AccountNumbers,
     notes: &mut Vec<String>,

@@ -4,7 +4,7 @@ mod stored;
 mod updates;
 
 use iam::reconcile::is_same_policy;
-use serde_json::{Value, json};
+use serde_json::Value;
 use setup_file::{FieldPath, PolicyDocument, TableSetup};
 use tenancy::policy::PolicyKind;
 use types::{ErrorKind, TableName};
@@ -12,6 +12,7 @@ use types::{ErrorKind, TableName};
 use self::stored::StoredTable;
 pub(crate) use self::stored::export;
 use self::updates::TableUpdates;
+use crate::access::{AccessSetting, AccessTarget};
 use crate::faces::FaceRequest;
 use crate::failure::{StepFailure, StepResult};
 use crate::plan::{FileTenant, PlanSubject, SetupPlanner, StepAction, StepPhase};
@@ -50,7 +51,7 @@ impl SetupPlanner<'_> {
     pub(crate) async fn tables(&mut self, tenant: &FileTenant<'_>) -> StepResult<()> {
         let path = tenant.path.join("tables");
         let declared = &tenant.setup.tables;
-        if self.control.table_backups.is_none() {
+        if self.control.tables.is_none() {
             if !declared.is_empty() {
                 self.refuse(&path, "this cluster's metadata store takes no tables");
             }
@@ -100,22 +101,16 @@ impl SetupPlanner<'_> {
         let mut found = TableUpdates::default();
         if subject.exists {
             found.compare_definition(&stored, &wanted);
+            let target = AccessTarget::Table(TableName::new(name).map_err(StepFailure::internal)?);
+            let mut set =
+                |field, setting| self.add_access(&subject, field, target.clone(), setting);
             match policy {
                 PolicyStep::None => {}
-                PolicyStep::Put(text) => {
-                    self.update_table(
-                        &subject,
-                        "ResourcePolicy",
-                        "PutResourcePolicy",
-                        json!({ "Policy": text }),
-                    );
-                }
-                PolicyStep::Delete => self.update_table(
-                    &subject,
-                    "no ResourcePolicy",
-                    "DeleteResourcePolicy",
-                    json!({}),
-                ),
+                PolicyStep::Put(text) => set("ResourcePolicy", AccessSetting::Policy(Some(text))),
+                PolicyStep::Delete => set("no ResourcePolicy", AccessSetting::Policy(None)),
+            }
+            if let Some(tags) = found.tags.take() {
+                set("Tags", AccessSetting::Tags(tags));
             }
         } else {
             if let PolicyStep::Put(text) = policy {
@@ -184,13 +179,7 @@ impl SetupPlanner<'_> {
         operation: &str,
         mut input: Value,
     ) {
-        match operation.contains("Resource") {
-            true => {
-                input["ResourceArn"] =
-                    stored::arn(self.faces, subject.tenant.account(), subject.name).into()
-            }
-            false => input["TableName"] = subject.name.into(),
-        }
+        input["TableName"] = subject.name.into();
         self.add(
             StepPhase::Tables,
             subject,

@@ -18,7 +18,7 @@ pub(super) struct StoredTable {
     pub(super) is_active: bool,
 }
 
-pub(super) fn arn(faces: &OperatorFaces, account: AccountId, name: &str) -> String {
+fn arn(faces: &OperatorFaces, account: AccountId, name: &str) -> String {
     format!("arn:aws:dynamodb:{}:{account}:table/{name}", faces.region)
 }
 

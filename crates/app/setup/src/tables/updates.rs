@@ -24,6 +24,8 @@ pub(super) struct TableUpdates {
     pub(super) updates: Vec<TableUpdate>,
     /// The inputs of UpdateTable that each add an index.
     pub(super) new_indexes: Vec<Value>,
+    /// All tags, if they change.
+    pub(super) tags: Option<BTreeMap<String, String>>,
     /// The names of the global indexes that the file lacks.
     pub(super) other_indexes: Vec<String>,
     /// Pairs of a member and a cause.
@@ -205,12 +207,11 @@ impl TableUpdates {
         let Some(tags) = &wanted.tags else { return };
         let old = by_name(stored.tags.as_deref().unwrap_or_default(), "Key");
         let new = by_name(tags, "Key");
-        let removed = Vec::from_iter(old.keys().filter(|key| !new.contains_key(*key)));
-        if !removed.is_empty() {
-            self.add("Tags", "UntagResource", json!({ "TagKeys": removed }));
-        }
-        if new.iter().any(|(key, tag)| old.get(key) != Some(tag)) {
-            self.add("Tags", "TagResource", json!({ "Tags": tags }));
+        if old != new {
+            let value = |tag: &AwsDocument| tag.get("Value")?.as_str().map(str::to_owned);
+            let tags =
+                new.into_iter().map(|(key, tag)| (key.to_owned(), value(tag).unwrap_or_default()));
+            self.tags = Some(tags.collect());
         }
     }
 
@@ -330,6 +331,9 @@ mod tests {
             "Tags": [],
         });
         let found = compare(json!({}), defaults);
-        assert!(found.updates.is_empty() && found.faults.is_empty(), "{found:?}");
+        assert!(
+            found.updates.is_empty() && found.tags.is_none() && found.faults.is_empty(),
+            "{found:?}"
+        );
     }
 }

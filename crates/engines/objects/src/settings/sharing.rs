@@ -27,6 +27,8 @@ use crate::metadata::commit::Committer;
 /// The name of these settings in the error of format 1.
 pub(crate) const FEATURE: &str = "sharing settings";
 
+type AccessChange<'a> = &'a (dyn Fn(&mut BucketAccess) -> Result<(), SharingError> + Sync);
+
 /// An action that permits reading a part of a bucket's [`BucketAccess`].
 pub trait ReadsBucketAccess: Action<Resource = BucketRef> {}
 
@@ -198,6 +200,25 @@ impl Engine {
         .await
     }
 
+    /// Adds the change of the bucket's policy, ownership and public access block to a batch that the caller commits
+    /// together with other changes of access. The caller has judged the policy against the blocks.
+    ///
+    /// # Errors
+    /// [`SharingError`].
+    #[runtime::boxed]
+    pub async fn stage_bucket_access<'a>(
+        &'a self,
+        proof: Authorized<PutBucketPolicy>,
+        batch: &'a mut Batch,
+        change: &'a (dyn Fn(&mut BucketAccess) + Sync),
+    ) -> Result<(), SharingError> {
+        let checked = |access: &mut BucketAccess| {
+            change(access);
+            if access.has_idle_grants() { Err(SharingError::AclInUse) } else { Ok(()) }
+        };
+        self.stage_access(proof.resource(), batch, &checked).await
+    }
+
     /// The public access block over all buckets of a tenant.
     ///
     /// # Errors
@@ -239,33 +260,47 @@ impl Engine {
         StoredAccess::read(&*self.inner.kv, bucket).await?.ok_or(Failure::NoSuchBucket)
     }
 
-    /// Applies `change` to the current settings. A damaged record gives way to the settings of a new bucket, which share nothing.
+    /// Applies `change` to the current settings.
     async fn change_access(
         &self,
         bucket: &BucketRef,
-        change: &(dyn Fn(&mut BucketAccess) -> Result<(), SharingError> + Sync),
+        change: AccessChange<'_>,
     ) -> Result<(), SharingError> {
         let committer = Committer::new(self, bucket::key(Home::of(bucket.id)));
         kv::transact(&self.inner.runtime, || async {
-            let stored = self.read_access(bucket).await?;
-            let mut access = stored.access.clone().unwrap_or_default();
-            change(&mut access)?;
-            if stored.access.as_ref() == Some(&access) {
-                return Ok(Some(()));
-            }
-            self.require_format_2(FEATURE).await?;
-            let had_policy = stored.access.as_ref().is_some_and(|it| it.policy.is_some());
-            let state = self.read_bucket_even_if_filling(Home::of(bucket.id)).await?;
-            state.require_writable()?;
             let mut batch = Batch::default();
-            batch.unchanged(bucket::key(state.home), Some(state.revision));
-            stored.replace(&mut batch, &bucket.name, &access)?;
-            if had_policy && access.policy.is_none() {
-                batch.frees_room();
+            self.stage_access(bucket, &mut batch, change).await?;
+            if batch.writes.is_empty() {
+                return Ok(Some(()));
             }
             Ok(committer.commit(batch).await?.is_committed().then_some(()))
         })
         .await
+    }
+
+    /// Adds nothing if the settings stay. A damaged record gives way to the settings of a new bucket, which share nothing.
+    async fn stage_access(
+        &self,
+        bucket: &BucketRef,
+        batch: &mut Batch,
+        change: AccessChange<'_>,
+    ) -> Result<(), SharingError> {
+        let stored = self.read_access(bucket).await?;
+        let mut access = stored.access.clone().unwrap_or_default();
+        change(&mut access)?;
+        if stored.access.as_ref() == Some(&access) {
+            return Ok(());
+        }
+        self.require_format_2(FEATURE).await?;
+        let had_policy = stored.access.as_ref().is_some_and(|it| it.policy.is_some());
+        let state = self.read_bucket_even_if_filling(Home::of(bucket.id)).await?;
+        state.require_writable()?;
+        batch.unchanged(bucket::key(state.home), Some(state.revision));
+        stored.replace(batch, &bucket.name, &access)?;
+        if had_policy && access.policy.is_none() {
+            batch.frees_room();
+        }
+        Ok(())
     }
 }
 

@@ -66,7 +66,7 @@ pub use authorization::{AccessError, TableFacts};
 pub use cuts::CutPage;
 pub use loading::{CutLoader, FillsTable};
 pub use log::{LogEntry, LogUser, ReadsCuts, TableHandle};
-pub use policies::{ExpectedPolicy, TablePolicyError, ValidPolicy};
+pub use policies::{ExpectedPolicy, TableAccessChange, TablePolicyError, ValidPolicy};
 pub use read::{Attributes, Found, Selection};
 pub use sealing::sealed_so_far;
 pub use sizes::IndexSize;

@@ -1,5 +1,6 @@
 //! Resource policies of tables. A policy exists only with its table: each change guards the table's record, and DeleteTable removes both.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kv::{Batch, Versioned, Write, control};
@@ -15,6 +16,7 @@ use super::{Engine, Inner, site};
 use crate::error::Failure;
 use crate::schema::site_log::PolicyChange;
 use crate::schema::table::Table;
+use crate::settings::Changes;
 
 /// A table's policy was not read or changed.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -66,6 +68,15 @@ pub enum ExpectedPolicy {
 pub struct ValidPolicy {
     pub(super) table: TableRef,
     pub(super) policy: StoredPolicy,
+}
+
+/// A change of all that a table adds to a decision. `None` keeps what the table has.
+#[derive(Debug, Default)]
+pub struct TableAccessChange {
+    /// The policy, which is not public; `Some(None)` removes it.
+    pub policy: Option<Option<StoredPolicy>>,
+    /// All its tags, which are valid.
+    pub tags: Option<BTreeMap<String, String>>,
 }
 
 impl ValidPolicy {
@@ -150,6 +161,42 @@ impl Engine {
             Ok(committed.map(|revision| shown_revision(&known.table, revision)))
         })
         .await
+    }
+
+    /// Adds the change of a table's policy and tags to a batch that the caller commits together with other changes of access.
+    ///
+    /// # Errors
+    /// [`Failure`].
+    #[runtime::boxed]
+    pub async fn stage_access<'a>(
+        &'a self,
+        proof: Authorized<PutResourcePolicy>,
+        batch: &'a mut Batch,
+        change: TableAccessChange,
+    ) -> Result<(), Failure> {
+        let known = self.inner.read_table(proof.resource()).await?;
+        known.table.require_writable()?;
+        known.guard(batch);
+        let mut table = Table::clone(&known.table);
+        if let Some(tags) = change.tags {
+            let removed = table.settings.tags.keys().map(|name| (name.clone(), None));
+            let tags = removed.chain(tags.into_iter().map(|(name, value)| (name, Some(value))));
+            let changes = Changes { tags: tags.collect(), ..Changes::default() };
+            table.settings = table.changed(&changes, self.inner.config.runtime.clock.timestamp());
+            batch.put(known.key.clone(), table.encode()?);
+        }
+        let policy = match change.policy {
+            None => PolicyChange::Keep,
+            Some(None) => {
+                batch.write(Write::Delete(key(&known.place)?));
+                PolicyChange::Remove
+            }
+            Some(Some(policy)) => {
+                put(batch, &known.place, table.id, &policy)?;
+                PolicyChange::Put(policy)
+            }
+        };
+        site::forward_table(batch, &known.place, &table, policy)
     }
 
     /// A table's policy as [`StoredPolicy::shown`] gives it, and its revision.

@@ -12,7 +12,8 @@ use super::record::{EventQueue, QueueSettings};
 use crate::error::EventError;
 use crate::handle::{Events, record_key};
 
-const QUEUES_MAX: usize = 1000;
+/// The most queues of a tenant.
+pub const QUEUES_MAX: usize = 1000;
 
 /// A change of settings. It may run several times.
 type SettingsEdit<'a> = &'a (dyn Fn(&mut QueueSettings) -> Result<(), EventError> + Sync);
@@ -121,6 +122,23 @@ impl Events {
         .await
     }
 
+    /// Adds a change of a queue's settings to a batch that raises its tenant's identity revision.
+    ///
+    /// # Errors
+    /// [`EventError`].
+    #[runtime::boxed]
+    pub async fn stage_queue_change<'a>(
+        &'a self,
+        address: &'a QueueAddress,
+        batch: &'a mut Batch,
+        edit: SettingsEdit<'a>,
+    ) -> Result<(), EventError> {
+        let (mut queue, read) = self.read_queue(address.owner, address.name.as_str()).await?;
+        let mut settings = queue.settings.clone();
+        edit(&mut settings)?;
+        self.stage_settings(batch, &mut queue, read, settings).await
+    }
+
     /// `None` after a conflict.
     async fn store_settings(
         &self,
@@ -131,12 +149,22 @@ impl Events {
         if settings == queue.settings {
             return Ok(Some(queue));
         }
-        let former = std::mem::replace(&mut queue.settings, settings);
-        self.check_settings(&queue, &former).await?;
-        queue.changed_at_ms = self.feeds.runtime.clock.now();
         let mut batch = Batch::default();
-        control::put(&mut batch, queue.record_key()?, Some(read), &queue)?;
+        self.stage_settings(&mut batch, &mut queue, read, settings).await?;
         Ok(self.commit_definition(queue.tenant, batch).await?.then_some(queue))
+    }
+
+    async fn stage_settings(
+        &self,
+        batch: &mut Batch,
+        queue: &mut EventQueue,
+        read: Revision,
+        settings: QueueSettings,
+    ) -> Result<(), EventError> {
+        let former = std::mem::replace(&mut queue.settings, settings);
+        self.check_settings(queue, &former).await?;
+        queue.changed_at_ms = self.feeds.runtime.clock.now();
+        Ok(control::put(batch, queue.record_key()?, Some(read), &*queue)?)
     }
 
     /// Refuses settings that the cluster's format lacks, and a new dead-letter queue that would take no message.

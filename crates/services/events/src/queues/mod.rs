@@ -36,6 +36,7 @@ use types::units::ByteSize;
 pub use self::check::{QueueFault, check_queues};
 pub use self::fill::{QueueFill, QueueLimit};
 pub use self::kept::KeptQueue;
+pub use self::manage::QUEUES_MAX;
 pub use self::mover::QueueMover;
 pub use self::moves::{MOVES_KEPT, MoveFailure, MoveState, MoveTask, NewMove};
 pub use self::pages::{MessageState, PeekedMessage, PeekedPage};

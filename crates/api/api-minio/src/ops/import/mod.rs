@@ -47,10 +47,12 @@ pub(super) async fn run(call: &AdminCall<'_>) -> AdminResult<AdminReply> {
     let mut problems = wanted.narrowed;
     for (entry, state) in wanted.entries {
         match state {
-            Ok(state) => problems.extend(Box::pin(put(&mut import, entry, state)).await?),
+            Ok(state) => problems.extend(Box::pin(prepare(&mut import, entry, state)).await?),
             Err(error) => import.refuse(&entry, &error.message),
         }
     }
+    import.commit_changes().await?;
+    import.admit().await?;
     let mut result = result_of(call, &export, &import.outcome, problems);
     result.adapted = remarks_by_kind(&export, wanted.adapted);
     Box::pin(others::name_all(call, &export, &source, import.marks(), &mut result)).await?;
@@ -109,21 +111,21 @@ async fn shares_a_key(import: &IdentityReconciler, wanted: &WantedIdentities) ->
     Ok(false)
 }
 
-/// Puts an entry, or the state that is safe if an entry that it needs was refused. Returns a remark on the latter.
-async fn put(
+/// Prepares an entry, or the state that is safe if an entry that it needs was refused. Returns a remark on the latter.
+async fn prepare(
     import: &mut IdentityReconciler,
     entry: ImportedName,
     state: IdentityState,
 ) -> AdminResult<Option<EntryRemark>> {
     match (import.refused_need(&state), &state) {
         (Some(need), IdentityState::Entity(_)) => {
-            import.put(&entry, &wanted::disabled().into()).await?;
+            import.prepare(&entry, &wanted::disabled().into()).await?;
             let message = format!("it is disabled, because {} was refused", shown(&need));
             return Ok(Some(EntryRemark { entry, message }));
         }
         // The refusal of a user stands for that of its own key.
         (Some(need), _) if need.name == entry.name => {}
-        _ => import.put(&entry, &state).await?,
+        _ => import.prepare(&entry, &state).await?,
     }
     Ok(None)
 }

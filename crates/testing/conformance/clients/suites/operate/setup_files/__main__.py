@@ -7,6 +7,7 @@ import tempfile
 import time
 import unittest
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -326,7 +327,7 @@ class Files(SetupCase):
         self.assertIn("cannot change", self.refusal(machine, {"tables": {"old": numbered}}))
 
         less = {"users": {"app": user("app", OTHER_SECRET, policies=["AmazonS3ReadOnlyAccess"])}, "buckets": {"photos": {}}, "queues": {"jobs": {}}}
-        self.assertEqual(self.apply(machine, less), ["change user app", "change key app"])
+        self.assertEqual(self.apply(machine, less), ["change key app", "change user app"])
         self.assertEqual(iam.get_user(UserName="app")["User"], before)
         self.assertEqual([works(machine, it) for it in (key("app"), key("app", OTHER_SECRET), key("old"))], [False, True, True])
 
@@ -480,15 +481,16 @@ class Starts(SetupCase):
         self.assertEqual(str(machine.status()["notes"]).count("is not set, because"), 3)
         self.assertEqual((works(machine, key("intern")), reads(machine, key("intern"), "pay")), (True, False))
 
-        # The policy that stays out has a Deny, so the new key waits until a start can set it.
+        # The public statement stays out, but the Deny beside it does not wait.
         later["users"]["late"] = user("late")
         later["buckets"]["assets"]["policy"]["Statement"] += deny_reads("assets", named("late"))["Statement"]
         self.restart(machine, later)
-        self.assertFalse(works(machine, key("late")))
-        service(machine, "s3").delete_public_access_block(Bucket="assets")
         service(machine, "s3").put_object(Bucket="assets", Key="cat", Body=b"cat")
-        self.restart(machine, later | {"revision": 2})
         self.assertEqual((works(machine, key("late")), reads(machine, key("late"), "assets")), (True, False))
+        self.assertNotIn("assets/b/", service(machine, "s3").get_bucket_policy(Bucket="assets")["Policy"])
+        service(machine, "s3").delete_public_access_block(Bucket="assets")
+        self.restart(machine, later | {"revision": 2})
+        self.assertIn("assets/b/", service(machine, "s3").get_bucket_policy(Bucket="assets")["Policy"])
 
     def test_a_start_returns_from_a_file_that_was_applied_before_its_start(self) -> None:
         private = {"buckets": {"site": {"public_access_block": {}, "policy": {}}}}
@@ -498,6 +500,75 @@ class Starts(SetupCase):
         self.restart(machine, public)
         self.restart(machine, private | {"revision": 2})
         self.assertRaisesRegex(ClientError, "NoSuchBucketPolicy", service(machine, "s3").get_bucket_policy, Bucket="site")
+
+
+class Revocations(SetupCase):
+    def test_a_killed_apply_keeps_what_both_files_say(self) -> None:
+        def document(effect: str) -> Document:
+            return {"Version": "2012-10-17", "Statement": [{"Effect": effect, "Action": "s3:GetObject", "Resource": "*"}]}
+
+        # The grant of `reader` moves from the bucket to the user, and the Deny of `intern` the other way.
+        old = {
+            "users": {"reader": user("reader", policies=[]), "intern": user("intern", inline_policies={"no": document("Deny")}), "leaver": user("leaver")},
+            "buckets": {"pay": {"policy": allow("s3:GetObject", named("reader"), "arn:aws:s3:::pay/*")}},
+        }
+        users = {"reader": user("reader", policies=[], inline_policies={"yes": document("Allow")}), "intern": user("intern"), "leaver": user("leaver", disabled=True)}
+        new = {
+            "users": users | {f"new-{number}": user(f"new-{number}") for number in range(60)},
+            "buckets": {"pay": {"policy": deny_reads("pay", named("intern"))}} | {f"new-{number}": {} for number in range(20)},
+        }
+        machine = self.started()
+        self.apply(machine, old)
+        service(machine, "s3").put_object(Bucket="pay", Key="cat", Body=b"cat")
+
+        def check() -> None:
+            self.assertEqual([reads(machine, key(name), "pay") for name in ("reader", "intern")], [True, False])
+
+        with ThreadPoolExecutor() as pool:
+            killed = pool.submit(machine.run, "apply", self.write(new))
+            while "create user new-0" not in audited(machine) and not killed.done():
+                time.sleep(0.002)
+            machine.kill()
+            self.assertNotEqual(killed.result().returncode, 0)
+            machine.start()
+            self.assertFalse(works(machine, key("leaver")))
+            check()
+            repeated = pool.submit(self.apply, machine, new)
+            while not repeated.done():
+                check()
+            self.assertIn("create bucket new-19", repeated.result())
+        check()
+        self.assertEqual(machine.attempt("apply", self.file, "--dry-run"), "Nothing to change.\n")
+        machine.stop()
+        machine.attempt("check")
+
+    def test_a_refused_file_revokes(self) -> None:
+        users = {name: user(name) for name in ("first", "second", "stays")}
+        machine = self.started(UNDERCROFT_SETUP=str(self.write({"users": users})))
+        users["first"]["keys"][0]["disabled"] = True
+        done = machine.run("apply", self.write({"users": users, "buckets": {"Upper": {}}}))
+        self.assertRegex(done.stderr, "(?s)name of a bucket.*done: change key first: disabled")
+
+        # The reader refuses this one.
+        users["second"]["keys"][0]["disabled"] = True
+        machine.kill()
+        self.write({"users": users, "bucket": {}})
+        machine.start()
+        self.assertEqual([name for name in users if works(machine, key(name))], ["stays"])
+        self.assertIn("no such field", str(machine.status()["problems"]))
+
+    def test_an_expired_key_and_another_tenant_are_refused_and_audited(self) -> None:
+        expired = user("expired", keys=[{"id": "expired", "secret": SECRET, "expires": "2020-01-01T00:00:00Z"}])
+        machine = self.started()
+        self.apply(machine, {"users": {"expired": expired}, "queues": {"jobs": {}}, "tenants": {"acme": {"keys": [{"id": "acme", "secret": SECRET}]}}})
+        sts = service(machine, "sts", key("expired"))
+        for call in (sts.get_caller_identity, sts.get_session_token):
+            self.assertRaisesRegex(ClientError, "InvalidClientTokenId|AccessDenied", call)
+        url = service(machine, "sqs").get_queue_url(QueueName="jobs")["QueueUrl"]
+        self.assertRaisesRegex(ClientError, "AccessDenied", service(machine, "sqs", key("acme")).delete_queue, QueueUrl=url)
+        eventually(lambda: expect(audited(machine).endswith("\n") and "sqs:DeleteQueue" in audited(machine), "no audit record"))
+        (line,) = (json.loads(it) for it in audited(machine).splitlines() if "sqs:DeleteQueue" in it)
+        self.assertEqual((line["access_key"], line["decision"], line["owner"]), ("acme", "deny", url.split("/")[-2]))
 
 
 class UnfinalizedMachine(Machine):
