@@ -80,7 +80,7 @@ impl<K: Clone + Eq + Hash, V: Clone> LoadingCache<K, V> {
         self.values.write().remove(key);
     }
 
-    fn get(&self, key: &K) -> Option<V> {
+    pub(crate) fn get(&self, key: &K) -> Option<V> {
         let (now, values) = (self.clock.monotonic(), self.values.read());
         values.get(key).filter(|(_, expiry)| *expiry > now).map(|(value, _)| value.clone())
     }

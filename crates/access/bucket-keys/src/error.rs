@@ -4,7 +4,7 @@ use kv::{Contended, InvalidKey, KvError};
 use types::ErrorKind;
 
 use crate::name::{KeyName, NAME_MAX_BYTES};
-use crate::record::KEYS_MAX;
+use crate::record::{KEYS_MAX, NAMED_ENTRIES_MAX};
 
 /// A key could not be used or changed.
 #[derive(Debug, thiserror::Error)]
@@ -25,6 +25,12 @@ pub enum KeyError {
     /// The bucket has reached its limit of keys.
     #[error("a bucket can use at most {KEYS_MAX} KMS keys; use one of these, or another bucket")]
     TooManyKeys,
+    /// The keys from before thefts have filled the bucket's record.
+    #[error(
+        "this bucket keeps {NAMED_ENTRIES_MAX} present and former keys for its KMS keys, and can get no new one; its objects stay \
+         readable. Use SSE-S3, or another bucket"
+    )]
+    TooManyGenerations,
     /// The bucket was deleted.
     #[error("the bucket does not exist")]
     NoSuchBucket,
@@ -48,7 +54,7 @@ impl KeyError {
     /// Tells the caller what to do.
     pub fn kind(&self) -> ErrorKind {
         match self {
-            Self::InvalidKeyId | Self::TooManyKeys => ErrorKind::Invalid,
+            Self::InvalidKeyId | Self::TooManyKeys | Self::TooManyGenerations => ErrorKind::Invalid,
             Self::NoSuchKey(_) | Self::NoSuchBucket => ErrorKind::NotFound,
             Self::Disabled(_) => ErrorKind::Denied,
             Self::NoKeyring | Self::Service(_) => ErrorKind::Unavailable,

@@ -8,6 +8,9 @@
 //! stores it wrapped (`record.rs`) and caches it (`cache.rs`), so a request for an object reads no record and calls no [`KeyService`].
 //! A bucket key never changes: a rotation replaces only its wrapping (`rewrap.rs`).
 //!
+//! After a theft the bucket gets each of these keys again, in the next [`tenancy::KeyGeneration`]. The former ones stay for the old
+//! objects. A data key is only ever wrapped in the generation that made it, so its bucket key tells whether a thief may know it.
+//!
 //! Only the deletion of an empty bucket deletes keys ([`release`]). An operator can disable a named key (`named.rs`) but not delete it,
 //! because that would destroy versions that a lock protects.
 //!
@@ -29,4 +32,4 @@ pub use name::{DEFAULT_KEY_ID, KeyName};
 pub use named::NamedKey;
 pub use record::{KeyFault, release, verify};
 pub use service::{KeyService, ServiceCiphertext, ServiceError};
-pub use wrapping::{BucketKeys, DataKey, KeyChoice, KeySources, WRAPPED_BYTES};
+pub use wrapping::{BucketKeys, DataKey, KeyChoice, KeySources, UnwrappedKey, WRAPPED_BYTES};

@@ -3,17 +3,22 @@
 //! The keyring or the key service encrypts `bucket id (8)  key id (16)  key (32)`, so a wrapped key opens only in its own entry.
 //! One record holds all keys of a bucket, so that the batch that deletes the bucket can delete them without a scan.
 
+use std::collections::HashSet;
+
 use keys::{KeyId, Keyring, OpenError, Part};
 use kv::control::{self, BUCKET_KEYS};
 use kv::{Batch, Cursor, Key, KeyRange, KvError, Reader, Write};
 use serde::{Deserialize, Serialize};
+use tenancy::KeyGeneration;
 use types::{AccountId, BucketId, hex};
 use zeroize::Zeroizing;
 
 use crate::{KeyError, KeyName, ServiceCiphertext};
 
-/// Most named keys that one bucket uses. It keeps the record far below the limit of a value.
+/// Most named keys that one bucket uses.
 pub(crate) const KEYS_MAX: usize = 256;
+/// Most entries for named keys, in all generations. It leaves room in a value for hundreds of generations of the key of SSE-S3.
+pub(crate) const NAMED_ENTRIES_MAX: usize = 4 * KEYS_MAX;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct KeysRecord {
@@ -30,6 +35,9 @@ pub(crate) struct KeyEntry {
     /// `None` for the key of SSE-S3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) name: Option<KeyName>,
+    /// Format 5.
+    #[serde(default, skip_serializing_if = "KeyGeneration::is_first")]
+    pub(crate) generation: KeyGeneration,
     pub(crate) wrapped: WrappedKey,
 }
 
@@ -91,6 +99,20 @@ pub async fn verify(
     Ok(())
 }
 
+/// Fails if a bucket that has `keys` cannot get another one for `name`.
+pub(crate) fn require_room(keys: &[KeyEntry], name: Option<&KeyName>) -> Result<(), KeyError> {
+    let Some(name) = name else { return Ok(()) };
+    let named = Vec::from_iter(keys.iter().filter_map(|entry| entry.name.as_ref()));
+    let names: HashSet<&KeyName> = named.iter().copied().collect();
+    if names.len() >= KEYS_MAX && !names.contains(name) {
+        return Err(KeyError::TooManyKeys);
+    }
+    if named.len() >= NAMED_ENTRIES_MAX {
+        return Err(KeyError::TooManyGenerations);
+    }
+    Ok(())
+}
+
 pub(crate) fn record_key(bucket: BucketId) -> Result<Key, KvError> {
     Ok(BUCKET_KEYS.key(&[&bucket])?)
 }
@@ -134,20 +156,29 @@ mod tests {
     fn the_record_is_golden() {
         let id = KeyId::from_bytes([1; 16]);
         let service = ServiceCiphertext { key: "k".to_owned(), ciphertext: "c".to_owned() };
+        let wrapped = WrappedKey::Keyring("01".to_owned());
+        let first = KeyEntry { id, name: None, generation: KeyGeneration::default(), wrapped };
         let record = KeysRecord {
             v: 1,
             bucket: BucketId::new(7),
             owner: AccountId::new(42).expect("an account"),
             keys: vec![
-                KeyEntry { id, name: None, wrapped: WrappedKey::Keyring("01".to_owned()) },
-                KeyEntry { id, name: "app".parse().ok(), wrapped: WrappedKey::Service(service) },
+                first.clone(),
+                KeyEntry {
+                    name: "app".parse().ok(),
+                    wrapped: WrappedKey::Service(service),
+                    ..first.clone()
+                },
+                KeyEntry { generation: KeyGeneration::new(2), ..first },
             ],
         };
         let text = concat!(
             r#"{"v":1,"bucket":"0000000000000007","owner":"000000000042","keys":["#,
             r#"{"id":"01010101-0101-0101-0101-010101010101","wrapped":{"keyring":"01"}},"#,
             r#"{"id":"01010101-0101-0101-0101-010101010101","name":"app","#,
-            r#""wrapped":{"service":{"key":"k","ciphertext":"c"}}}]}"#
+            r#""wrapped":{"service":{"key":"k","ciphertext":"c"}}},"#,
+            r#"{"id":"01010101-0101-0101-0101-010101010101","generation":2,"#,
+            r#""wrapped":{"keyring":"01"}}]}"#
         );
         assert_eq!(control::encode(&record).expect("JSON"), text.as_bytes());
         assert_eq!(control::parse(text.as_bytes()), Some(record));

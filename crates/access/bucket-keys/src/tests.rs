@@ -11,15 +11,17 @@ use kv::{Batch, Kv, commit_known};
 use parking_lot::Mutex;
 use runtime::{Runtime, SimClock, SimEntropy};
 use tenancy::directory::{self, BucketEntry};
-use tenancy::{BucketRef, Stage};
+use tenancy::{BucketRef, RotationKind, Stage};
 use types::{AccountId, BatchId, BucketId, BucketName, ErrorKind, SessionId, UnixMillis, hex};
 use zeroize::Zeroizing;
 
 use crate::KeyChoice::{Managed, Named};
 use crate::named::STATE_LIFE;
-use crate::record::KEYS_MAX;
+use crate::record::{KEYS_MAX, KeyEntry};
 use crate::wrapping::{SERVICE_DEADLINE, SERVICE_KEY_LIFE};
 use crate::*;
+
+mod thefts;
 
 const DATA_KEY: [u8; 32] = [7; 32];
 
@@ -146,7 +148,7 @@ impl TestCluster {
 }
 
 async fn assert_opens(keys: &BucketKeys, bucket: &BucketRef, wrapped: &[u8]) {
-    assert_eq!(*keys.unwrap(bucket.id, wrapped).await.expect("it opens"), DATA_KEY);
+    assert_eq!(*keys.unwrap(bucket.id, wrapped).await.expect("it opens").key, DATA_KEY);
 }
 
 #[tokio::test]
@@ -236,7 +238,8 @@ async fn a_bucket_at_its_limit_of_named_keys_still_gets_its_own_key() {
     let (keys, bucket) = (cluster.with_keyring().await, cluster.bucket(1).await);
     keys.wrap(&bucket, Named(DEFAULT_KEY_ID), &DATA_KEY).await.expect("wrapped");
     let (mut record, revision) = keys.read_record(bucket.id).await.expect("read").expect("there");
-    record.keys = vec![record.keys[0].clone(); KEYS_MAX];
+    let named = |n| KeyEntry { name: format!("key-{n}").parse().ok(), ..record.keys[0].clone() };
+    record.keys = (0..KEYS_MAX).map(named).collect();
     let (mut batch, key) = (Batch::default(), record::record_key(bucket.id).expect("a key"));
     kv::control::put(&mut batch, key, Some(revision), &record).expect("a batch");
     cluster.commit(batch).await;
@@ -306,7 +309,7 @@ async fn after_a_rotation_the_new_keys_alone_open_every_bucket() {
     let wrapped = keys.wrap(&bucket, Managed, &DATA_KEY).await.expect("wrapped");
     let keychain = keys.keychain();
     let renewed = keychain.keyring().expect("a keyring").renewed(&*cluster.runtime.entropy);
-    keychain.announce(renewed.clone()).await.expect("announced");
+    keychain.announce(renewed.clone(), RotationKind::Routine).await.expect("announced");
     let Ok(Stage::Spreading(next)) = keychain.stage().await else { panic!("another stage") };
     keychain.use_next(&next).await.expect("in use");
     let sealer = keychain.sealer().await.expect("it answers").expect("a sealer");

@@ -10,12 +10,12 @@ use kv::control::{self, BUCKET, FORMAT_VERSION};
 use kv::lease::BatchIds;
 use kv::{Batch, Cursor, Guard, Kv, KvError, commit_known};
 use runtime::{Runtime, SimEntropy};
-use tenancy::{BucketRef, Keychain, directory};
+use tenancy::{BucketRef, KeyGeneration, Keychain, directory};
 use types::{AccountId, BucketId, Revision};
 use zeroize::Zeroizing;
 
 use crate::cache::{LoadingCache, UNLIMITED};
-use crate::record::{self, KEYS_MAX, KeyEntry, KeysRecord, WrappedKey, record_key};
+use crate::record::{self, KeyEntry, KeysRecord, WrappedKey, record_key};
 use crate::{KeyError, KeyName, KeyService, ServiceError};
 
 /// The length of a wrapped data key.
@@ -28,6 +28,14 @@ pub(crate) const SERVICE_DEADLINE: Duration = Duration::from_secs(5);
 
 /// The key that seals one object or upload.
 pub type DataKey = Zeroizing<[u8; 32]>;
+
+/// A data key from a record.
+pub struct UnwrappedKey {
+    /// The key.
+    pub key: DataKey,
+    /// The generation of the bucket key that wrapped it.
+    pub generation: KeyGeneration,
+}
 
 /// Selects one of a bucket's keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,14 +77,23 @@ pub(crate) struct SharedState {
     pub(crate) enabled: LoadingCache<(AccountId, KeyName), bool>,
     keychain: Keychain,
     service: Option<Arc<dyn KeyService>>,
-    ids: LoadingCache<(BucketId, Option<KeyName>), KeyId>,
+    ids: LoadingCache<KeySlot, KeyId>,
     opened: LoadingCache<(BucketId, KeyId), Arc<OpenKey>>,
+}
+
+/// A bucket has at most one key in each slot.
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct KeySlot {
+    bucket: BucketId,
+    name: Option<KeyName>,
+    generation: KeyGeneration,
 }
 
 struct OpenKey {
     secret: Part,
     owner: AccountId,
     name: Option<KeyName>,
+    generation: KeyGeneration,
 }
 
 impl BucketKeys {
@@ -135,13 +152,29 @@ impl BucketKeys {
         Ok(cursor.next().await?.is_some())
     }
 
-    /// Wraps a data key for an object of `bucket`. The first use of a bucket key commits its record.
+    /// Wraps a new data key for an object of `bucket`. The first use of a bucket key commits its record.
     ///
     /// # Errors
     /// [`KeyError`].
     #[runtime::boxed]
     pub async fn wrap<'a>(
         &'a self,
+        bucket: &BucketRef,
+        choice: KeyChoice<'a>,
+        data_key: &[u8; 32],
+    ) -> Result<Vec<u8>, KeyError> {
+        self.wrap_in(self.inner.keychain.key_generation(), bucket, choice, data_key).await
+    }
+
+    /// As [`Self::wrap`], for the data key of an [`UnwrappedKey`] with this `generation`. Under a newer bucket key, a data key that a
+    /// thief knows would look safe, and its object would never be rewritten.
+    ///
+    /// # Errors
+    /// [`KeyError`].
+    #[runtime::boxed]
+    pub async fn wrap_in<'a>(
+        &'a self,
+        generation: KeyGeneration,
         bucket: &BucketRef,
         choice: KeyChoice<'a>,
         data_key: &[u8; 32],
@@ -153,8 +186,8 @@ impl BucketKeys {
         if let Some(name) = name.as_ref().filter(|_| !self.ignores_switches) {
             self.require_enabled(bucket.owner, name).await?;
         }
-        let slot = (bucket.id, name);
-        let load = || async { Ok((self.find_or_create(bucket, &slot.1).await?, UNLIMITED)) };
+        let slot = KeySlot { bucket: bucket.id, name, generation };
+        let load = || async { Ok((self.find_or_create(bucket, &slot).await?, UNLIMITED)) };
         let id = self.inner.ids.get_or_load(&slot, load).await?;
         let key = self.bucket_key(bucket.id, id).await?;
         Ok(key.secret.seal(&*self.inner.runtime.entropy, &bucket.id.to_bytes(), data_key))
@@ -165,14 +198,21 @@ impl BucketKeys {
     /// # Errors
     /// [`KeyError`].
     #[runtime::boxed]
-    pub async fn unwrap(&self, bucket: BucketId, wrapped: &[u8]) -> Result<DataKey, KeyError> {
+    pub async fn unwrap(&self, bucket: BucketId, wrapped: &[u8]) -> Result<UnwrappedKey, KeyError> {
         let id = sealing_key(wrapped).map_err(|_| KeyError::Damaged)?;
         let key = self.bucket_key(bucket, id).await?;
         if let Some(name) = key.name.as_ref().filter(|_| !self.ignores_switches) {
             self.require_enabled(key.owner, name).await?;
         }
         let opened = key.secret.open(&bucket.to_bytes(), wrapped).map_err(|_| KeyError::Damaged)?;
-        opened.as_slice().try_into().map(Zeroizing::new).map_err(|_| KeyError::Damaged)
+        let data_key = opened.as_slice().try_into().map_err(|_| KeyError::Damaged)?;
+        Ok(UnwrappedKey { key: Zeroizing::new(data_key), generation: key.generation })
+    }
+
+    /// The generation that [`Self::unwrap`] would report, if the bucket key is in the cache. It never waits.
+    pub fn cached_generation(&self, bucket: BucketId, wrapped: &[u8]) -> Option<KeyGeneration> {
+        let id = sealing_key(wrapped).ok()?;
+        self.inner.opened.get(&(bucket, id)).map(|key| key.generation)
     }
 
     async fn bucket_key(&self, bucket: BucketId, id: KeyId) -> Result<Arc<OpenKey>, KeyError> {
@@ -180,40 +220,38 @@ impl BucketKeys {
             let (record, _) = self.read_record(bucket).await?.ok_or(KeyError::Damaged)?;
             let entry = record.keys.iter().find(|entry| entry.id == id).ok_or(KeyError::Damaged)?;
             let secret = self.open_key(bucket, id, &entry.wrapped).await?;
-            let key = OpenKey { secret, owner: record.owner, name: entry.name.clone() };
+            let name = entry.name.clone();
+            let key = OpenKey { secret, owner: record.owner, name, generation: entry.generation };
             Ok((Arc::new(key), cache_life(&entry.wrapped)))
         };
         self.inner.opened.get_or_load(&(bucket, id), load).await
     }
 
-    async fn find_or_create(
-        &self,
-        bucket: &BucketRef,
-        name: &Option<KeyName>,
-    ) -> Result<KeyId, KeyError> {
+    async fn find_or_create(&self, bucket: &BucketRef, slot: &KeySlot) -> Result<KeyId, KeyError> {
+        let KeySlot { ref name, generation, .. } = *slot;
         let SharedState { kv, runtime, writer, opened, .. } = &*self.inner;
         let owner = bucket.owner;
         kv::transact(runtime, || async {
             let (record, revision) = self.read_record(bucket.id).await?.unzip();
             let mut keys = record.map(|record| record.keys).unwrap_or_default();
-            if let Some(entry) = keys.iter().find(|entry| entry.name == *name) {
+            let is_in_slot =
+                |entry: &&KeyEntry| entry.name == *name && entry.generation == generation;
+            if let Some(entry) = keys.iter().find(is_in_slot) {
                 return Ok(Some(entry.id));
             }
-            if name.is_some() && keys.iter().filter(|key| key.name.is_some()).count() >= KEYS_MAX {
-                return Err(KeyError::TooManyKeys);
-            }
+            record::require_room(&keys, name.as_ref())?;
             let (secret, mut batch) = (Part::random(&*runtime.entropy), Batch::default());
             batch.guard(self.bucket_exists(bucket).await?);
             let (wrapped, guard) = self.wrap_key(bucket.id, &secret).await?;
             batch.guards.extend(guard);
             let (id, life) = (secret.id(), cache_life(&wrapped));
-            keys.push(KeyEntry { id, name: name.clone(), wrapped });
+            keys.push(KeyEntry { id, name: name.clone(), generation, wrapped });
             let record = KeysRecord { v: FORMAT_VERSION, bucket: bucket.id, owner, keys };
             control::put(&mut batch, record_key(bucket.id)?, revision, &record)?;
             if commit_known(&**kv, writer(), batch).await?.is_none() {
                 return Ok(None);
             }
-            let key = OpenKey { secret, owner, name: name.clone() };
+            let key = OpenKey { secret, owner, name: name.clone(), generation };
             opened.insert((bucket.id, id), Arc::new(key), life);
             Ok(Some(id))
         })

@@ -41,7 +41,10 @@ pub use gate::{
     Caller, ExplainedCaller, Explanation, Gate, InternalBucket, KeyUse, Refusal, Requester,
     Resource, UploadProof,
 };
-pub use keychain::{Keychain, Recorded, Rotation, RotationError, Sealer, SeenKeys, Stage};
+pub use keychain::{
+    KeyGeneration, Keychain, Recorded, Rotation, RotationError, RotationKind, Sealer, SeenKeys,
+    Stage,
+};
 pub use policy::RequestContext;
 pub use proof::{Authorized, ObjectCheck};
 pub use queues::TenantQueues;

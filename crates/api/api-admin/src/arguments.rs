@@ -120,7 +120,7 @@ mod tests {
             (
                 "POST /v1/rotations",
                 r#"{"keyring": true}"#,
-                "Rotate { tenant: None, all_tenants: false, keyring: true }",
+                "Rotate { tenant: None, all_tenants: false, keyring: true, all: false }",
             ),
         ] {
             assert_eq!(parse(line, body).as_deref(), Some(request), "{line}");

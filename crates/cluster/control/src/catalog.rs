@@ -7,7 +7,7 @@ use crate::accounting::{quotas, usage};
 use crate::backups::{GetBackups, StartBackup};
 use crate::buckets::{event_targets, functions, links, snapshots};
 use crate::encryption::switch::{DisableEncryption, EnableEncryption, GetEncryption};
-use crate::encryption::{kms, rotations, sealing};
+use crate::encryption::{kms, rewrite, rotations, sealing};
 use crate::health::traffic::GetTraffic;
 use crate::identities::keys;
 use crate::identities::operators::{AddOperator, ListOperators, RemoveOperator};
@@ -127,6 +127,8 @@ pub static OPERATIONS: &[Entry] = &[
     Entry::routed::<kms::RewrapBucketKeys>(Post, "/v1/kms/rewrap"),
     Entry::routed::<rotations::ListRotations>(Get, "/v1/rotations"),
     Entry::routed::<rotations::Rotate>(Post, "/v1/rotations"),
+    Entry::routed::<rewrite::GetRewrite>(Get, "/v1/rewrite"),
+    Entry::routed::<rewrite::StartRewrite>(Post, "/v1/rewrite"),
     Entry::routed::<ListReports>(Get, "/v1/reports"),
     Entry::routed::<ShowReport>(Get, "/v1/reports/{id}"),
     Entry::routed::<AddReport>(Post, "/v1/reports/{id}"),
@@ -319,9 +321,14 @@ mod tests {
                 (None, true, false, "all_tenants".into()),
                 (None, false, true, "keyring".into()),
             ] {
-                let request = rotations::Rotate { tenant, all_tenants, keyring };
+                let request = rotations::Rotate { tenant, all_tenants, keyring, all: false };
                 self.fleet(request, "rotate", json!({ "whose": whose }));
             }
+            let request =
+                rotations::Rotate { tenant: None, all_tenants: false, keyring: false, all: true };
+            self.fleet(request, "rotate", json!({ "whose": "all" }));
+            self.fleet(rewrite::GetRewrite, "rewrite", Value::Null);
+            self.fleet(rewrite::StartRewrite, "start_rewrite", Value::Null);
         }
 
         /// Their messages have had one form from the start, so the names and the required arguments describe them.

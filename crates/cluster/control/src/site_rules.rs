@@ -45,6 +45,7 @@ const ON_EVERY_SITE: &[&str] = &[
     "start_sealing",
     "rewrap_bucket_keys",
     "rotate",
+    "start_rewrite",
     "export_access_key",
     "export_secrets",
     "export_keyring",

@@ -12,7 +12,7 @@ use crate::site_rules;
 /// The arguments that say what a change acts on. None of them holds a secret or a document.
 const TARGET_FIELDS: &str = "tenant kind name id user group role policies groups boundary forced uses_acls no_limit email no_email url \
                              size objects requests bandwidth \
-                             bucket class path file tier geometry filter label all_tenants keyring trust_users trust_tenants trust_provider \
+                             bucket class path file tier geometry filter label all all_tenants keyring trust_users trust_tenants trust_provider \
                              since prices currency keeps_deleted revives dry_run prune only_identities accept_incomplete keep_deleted_secs";
 /// A site's address has no path. Other operations' `to` may be a webhook, whose path is a secret.
 const SITE_FIELDS: &str = "to own_url";

@@ -1,12 +1,32 @@
-//! The progress of the scan that seals old versions. An operator creates it; the worker resumes from it after a restart.
+//! The progress of the scans that seal old versions. An operator creates one; the worker resumes from it after a restart.
 //!
-//! One control record with a JSON value: `/sealing`. It may be deleted at any time, which ends the scan.
+//! One control record with a JSON value for each [`ScanKind`]. It may be deleted at any time, which ends the scan.
 
 use kv::{Key, KvError, control};
 use serde::{Deserialize, Serialize};
 use types::UnixMillis;
 
 use super::codec::json_record;
+
+/// The versions that a scan seals.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ScanKind {
+    /// `/sealing`: those in plain bytes.
+    Plain,
+    /// `/rewrite`, format 5: those whose data keys a theft has exposed.
+    Exposed,
+}
+
+impl ScanKind {
+    /// The key of its record.
+    pub fn key(self) -> Result<Key, KvError> {
+        let kind = match self {
+            Self::Plain => control::SEALING_SCAN,
+            Self::Exposed => control::REWRITE_SCAN,
+        };
+        Ok(kind.key(&[])?)
+    }
+}
 
 /// A scan over all versions, in one or more passes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,12 +43,26 @@ pub struct SealingScan {
     pub needs_pass: bool,
     /// Versions that this pass has examined.
     pub examined: u64,
-    /// Versions that this pass could not read or write. They stay unsealed.
+    /// Versions that this pass could not read or write. They stay as they are.
     pub failed: u64,
     /// Versions sealed in all passes.
     pub sealed: u64,
     /// Their length.
     pub sealed_bytes: u64,
+    /// Set exactly in a scan of [`ScanKind::Exposed`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rewrite: Option<RewriteState>,
+}
+
+/// The further state of a scan for exposed keys.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RewriteState {
+    /// The keys of lower generations are exposed.
+    pub key_generation: u32,
+    /// Unfinished uploads with an exposed key that this pass has found.
+    pub uploads: u64,
+    /// The same for the pass before; `None` in the first.
+    pub former_uploads: Option<u64>,
 }
 
 impl SealingScan {
@@ -40,17 +74,23 @@ impl SealingScan {
     /// Moves on to `next`. At the end of the key space, starts another pass or ends the scan.
     pub fn advance(&mut self, next: Option<&Key>, now: UnixMillis) {
         self.next = next.map(|key| types::hex::encode(key.as_bytes()));
-        match (next, self.needs_pass) {
-            (Some(_), _) => {}
-            (None, true) => (self.needs_pass, self.examined, self.failed) = (false, 0, 0),
-            (None, false) => self.ended_at_ms = Some(now),
+        if next.is_some() {
+            return;
+        }
+        // A bucket's uploads follow its versions, so a pass sees neither form of an upload that is completed in between. Only two
+        // passes with the same count prove that none was.
+        let has_same_uploads = self.rewrite.is_none_or(|it| it.former_uploads == Some(it.uploads));
+        if has_same_uploads && !self.needs_pass {
+            self.ended_at_ms = Some(now);
+            return;
+        }
+        self.needs_pass = false;
+        self.examined = 0;
+        self.failed = 0;
+        if let Some(rewrite) = &mut self.rewrite {
+            rewrite.former_uploads = Some(std::mem::take(&mut rewrite.uploads));
         }
     }
-}
-
-/// The record's key.
-pub fn key() -> Result<Key, KvError> {
-    Ok(control::SEALING_SCAN.key(&[])?)
 }
 
 json_record!(SealingScan, "sealing scan");
@@ -72,6 +112,22 @@ mod tests {
         assert_eq!((scan.position(), scan.ended_at_ms), (None, None));
         scan.advance(None, UnixMillis(3));
         let golden = r#"{"v":1,"began_at_ms":0,"ended_at_ms":3,"next":null,"needs_pass":false,"examined":0,"failed":0,"sealed":2,"sealed_bytes":0}"#;
+        assert_eq!(scan.encode(), golden);
+    }
+
+    #[test]
+    fn a_rewrite_ends_only_after_two_passes_with_the_same_uploads() {
+        let rewrite = Some(RewriteState { key_generation: 1, ..RewriteState::default() });
+        let mut scan = SealingScan { v: 1, rewrite, ..SealingScan::default() };
+        for uploads in [2, 1, 1] {
+            assert_eq!(scan.ended_at_ms, None);
+            scan.rewrite.as_mut().expect("a rewrite").uploads += uploads;
+            scan.advance(None, UnixMillis(3));
+        }
+        let golden = concat!(
+            r#"{"v":1,"began_at_ms":0,"ended_at_ms":3,"next":null,"needs_pass":false,"examined":0,"failed":0,"#,
+            r#""sealed":0,"sealed_bytes":0,"rewrite":{"key_generation":1,"uploads":1,"former_uploads":1}}"#
+        );
         assert_eq!(scan.encode(), golden);
     }
 }

@@ -167,6 +167,8 @@ kinds! {
     RETENTION_CLOCK: "/retention-clock", Json;
     /// The end of the role sessions that a disabled user had opened: by its id.
     REVOKED_SESSIONS: "/revoked-sessions/*", Json;
+    /// The progress of the rewriting of objects whose keys a theft has exposed.
+    REWRITE_SCAN: "/rewrite", Json;
     /// How far the scrub of a drive is.
     SCRUB: "/scrub/*", Json;
     /// The progress of the sealing of old objects.

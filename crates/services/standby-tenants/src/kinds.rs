@@ -129,7 +129,7 @@ mod tests {
         SPACE, SWEEP, SWEEP_PASS, TRANSFER,
         // The progress of work on this site's copy of the data
         DROPPED_QUEUE, DROPPED_TABLE, FEED, FEED_EPOCH, FEED_NEWS, JOB, LIFECYCLE_SCAN, QUEUE_MOVES, RESTORE,
-        RETENTION_CLOCK, SEALING_SCAN, TABLE_JOB, TABLE_LOG,
+        RETENTION_CLOCK, REWRITE_SCAN, SEALING_SCAN, TABLE_JOB, TABLE_LOG,
         // What this site has observed
         ACCESS_KEY_USE, ACCESS_PATTERN, BLOCKED_REPLICA, USAGE, USAGE_HISTORY,
         // Its place in the pair

@@ -12,6 +12,8 @@
 //! looks for what is under it finds all of it. Whoever stops between two steps leaves the record as it was, and anybody goes on from there. A machine
 //! that was away all the time lacks keys when it comes back, and asks for them, as a new one does.
 //!
+//! A rotation after a theft takes the same steps, and may begin during step 3 of another; `theft.rs` says what it adds.
+//!
 //! The keys themselves are in a file on each machine, never in a record: records are in every backup, on every drive with a
 //! replica and in any external database, so what opens them must be elsewhere. A machine without the file fetches it from
 //! its peers and serves everything else meanwhile. By default the drives hold copies, because losing every table with one
@@ -28,8 +30,9 @@ use types::{ErrorKind, Revision, UnixMillis, hex};
 use zeroize::Zeroizing;
 
 use super::Keychain;
-use crate::damaged;
+use super::theft::{KeyGeneration, LastTheft, RotationKind};
 use crate::identity::SESSION_MAX_SECONDS;
+use crate::{damaged, formats};
 
 /// The record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,6 +57,12 @@ struct Known {
     /// otherwise replace its good copies. Keys that release 0.4 has made have none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     checks: Vec<String>,
+    /// Format 5: the reason for `next`.
+    #[serde(default, skip_serializing_if = "RotationKind::is_routine")]
+    next_kind: RotationKind,
+    /// Format 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    last_theft: Option<LastTheft>,
 }
 
 const CHECK_PLACE: &[u8] = b"/keyring";
@@ -87,16 +96,31 @@ impl Known {
             spare: vec![],
             spare_since_ms: None,
             checks: checks_of_newest(keyring, entropy),
+            next_kind: RotationKind::Routine,
+            last_theft: None,
         }
     }
 
-    /// Names the newest keys of `keyring` as the next ones. No keys may be former.
+    /// Names the newest keys of `keyring` as the next ones.
     fn with_next(mut self, keyring: &Keyring, entropy: &dyn Entropy) -> Self {
-        let kept = self.in_use.ids().into_iter().filter_map(|id| self.check_of(id));
+        let needed = self.in_use.ids().into_iter().chain(self.former.iter().copied());
+        let kept = needed.filter_map(|id| self.check_of(id));
         let kept = kept.map(|check| hex::encode(&check));
         self.checks = kept.chain(checks_of_newest(keyring, entropy)).collect();
         self.next = Some(Pair::newest(keyring));
         self
+    }
+
+    /// The same with the keys of `next` in use.
+    fn using(self, next: Pair) -> Self {
+        Self {
+            in_use: next,
+            next: None,
+            former: [&self.former[..], &self.in_use.ids()].concat(),
+            next_kind: RotationKind::Routine,
+            last_theft: LastTheft::after(self.last_theft, self.next_kind, next.ids()),
+            ..self
+        }
     }
 
     /// Whether a keyring opens everything that there is.
@@ -126,16 +150,35 @@ fn checks_of_newest(keyring: &Keyring, entropy: &dyn Entropy) -> Vec<String> {
     vec![check(Purpose::Cluster), check(Purpose::Control)]
 }
 
-/// The spare keys, as this process last read them. They stay in the file for months, and a stolen one must not forge sessions for so long.
+/// The spare and the exposed keys, as this process last read them. They stay in the file for months, and a stolen one must not forge
+/// sessions for so long.
 #[derive(Default)]
 pub(super) struct RetiredKeys {
     revision: Option<Revision>,
     /// Oldest first; each rotation appends two.
     keys: Vec<KeyId>,
     since: UnixMillis,
+    last_theft: Option<LastTheft>,
+    next: Option<Pair>,
 }
 
 impl RetiredKeys {
+    fn of(known: &Known, revision: Revision) -> Self {
+        Self {
+            revision: Some(revision),
+            keys: known.spare.clone(),
+            since: known.spare_since_ms.unwrap_or_default(),
+            last_theft: known.last_theft.clone(),
+            next: known.next,
+        }
+    }
+
+    /// The next keys are not exposed: another machine may already be using them.
+    fn is_exposed(&self, key: KeyId) -> bool {
+        let is_next = self.next.is_some_and(|next| next.ids().contains(&key));
+        !is_next && self.last_theft.as_ref().is_some_and(|theft| !theft.unexposed.contains(&key))
+    }
+
     /// The keys of the last rotation serve the sessions that may have begun before its end. Older ones serve none.
     fn honours(&self, key: KeyId, expires_at: UnixMillis) -> bool {
         let last_end = self.since.0 + u64::from(SESSION_MAX_SECONDS) * 1000;
@@ -166,6 +209,12 @@ pub enum RotationError {
         "the keyring's keys are being replaced already, and what is sealed under the former ones has to be sealed anew first: see `undercroft key rotations`"
     )]
     UnderWay,
+    /// Release 0.4 would drop what a rotation after a theft records.
+    #[error(
+        "replacing the keys of buckets and queues needs format 5, so no key was changed: upgrade all machines, then run \
+         `undercroft upgrade finalize`. Until then, `undercroft key rotate --keyring` replaces only the keyring"
+    )]
+    NeedsFormat5,
     /// Others changed the same again and again.
     #[error("others change the same keys again and again: try again")]
     Contended,
@@ -185,7 +234,7 @@ impl RotationError {
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::NoKeyring | Self::Contended => ErrorKind::Unavailable,
-            Self::UnderWay => ErrorKind::Conflict,
+            Self::UnderWay | Self::NeedsFormat5 => ErrorKind::Conflict,
             Self::Kv(error) => error.kind(),
         }
     }
@@ -216,6 +265,19 @@ impl Sealer {
     pub fn is_former(&self, sealed: &str) -> bool {
         let under = hex::decode(sealed).and_then(|sealed| sealing_key(&sealed).ok());
         under.is_some_and(|under| self.is_key_former(under))
+    }
+
+    /// Whether something is sealed under a key from before the last rotation after a theft. A thief may then know it, so
+    /// resealing it is not enough.
+    pub fn is_exposed(&self, sealed: &str) -> bool {
+        let under = hex::decode(sealed).and_then(|sealed| sealing_key(&sealed).ok());
+        let theft = self.known.last_theft.as_ref();
+        under.zip(theft).is_some_and(|(under, theft)| !theft.unexposed.contains(&under))
+    }
+
+    /// The generation of a new key that this seals.
+    pub fn key_generation(&self) -> KeyGeneration {
+        self.known.last_theft.as_ref().map(|theft| theft.generation).unwrap_or_default()
     }
 
     /// Whether this is a key that is to go.
@@ -344,22 +406,50 @@ impl Keychain {
         })
     }
 
+    /// Fails if [`Self::announce`] would refuse a rotation of this kind now. Call it before storing new keys.
+    ///
+    /// # Errors
+    /// [`RotationError`].
+    #[runtime::boxed]
+    pub async fn admit_rotation(&self, kind: RotationKind) -> Result<(), RotationError> {
+        let (known, _) = self.known().await?.ok_or(RotationError::NoKeyring)?;
+        self.admitted_kind(&known, kind).await.map(drop)
+    }
+
+    /// The kind that a rotation gets. One that replaces an announced rotation after a theft must still retire the stolen keys.
+    async fn admitted_kind(
+        &self,
+        known: &Known,
+        asked: RotationKind,
+    ) -> Result<RotationKind, RotationError> {
+        match asked.max(known.next_kind) {
+            RotationKind::Routine if !known.former.is_empty() => Err(RotationError::UnderWay),
+            RotationKind::AfterTheft if !formats::is_format_5(&*self.inner.kv).await? => {
+                Err(RotationError::NeedsFormat5)
+            }
+            kind => Ok(kind),
+        }
+    }
+
     /// Names the newest keys of this keyring as those that are to be used, and uses it here: it must be durable before. Others that were named and
     /// are not in use yet are forgotten.
     ///
     /// # Errors
     /// [`RotationError`].
     #[runtime::boxed]
-    pub async fn announce(&self, keyring: Keyring) -> Result<(), RotationError> {
+    pub async fn announce(
+        &self,
+        keyring: Keyring,
+        kind: RotationKind,
+    ) -> Result<(), RotationError> {
         kv::transact(&self.inner.runtime, || async {
             let (known, revision) = self.known().await?.ok_or(RotationError::NoKeyring)?;
             if !known.is_in(&keyring) {
                 return Err(RotationError::NoKeyring);
             }
-            if !known.former.is_empty() {
-                return Err(RotationError::UnderWay);
-            }
+            let next_kind = self.admitted_kind(&known, kind).await?;
             let announced = known.with_next(&keyring, &*self.inner.runtime.entropy);
+            let announced = Known { next_kind, ..announced };
             Ok(self.replace(Some(revision), &announced).await?.then_some(()))
         })
         .await?;
@@ -375,10 +465,8 @@ impl Keychain {
     pub async fn use_next(&self, keys: &[KeyId]) -> Result<(), KvError> {
         let Some((known, revision)) = self.known().await? else { return Ok(()) };
         let next = known.next.filter(|next| [next.cluster, next.control] == *keys);
-        let Some(in_use) = next else { return Ok(()) };
-        let former = vec![known.in_use.cluster, known.in_use.control];
-        let known = Known { in_use, next: None, former, ..known };
-        self.replace(Some(revision), &known).await.map(drop)
+        let Some(next) = next else { return Ok(()) };
+        self.replace(Some(revision), &known.using(next)).await.map(drop)
     }
 
     /// Says that nothing is sealed any more under what was former for `sealer`.
@@ -410,20 +498,41 @@ impl Keychain {
 
     /// Whether a session token that `key` has sealed is still good after the rotations since. It reads no record.
     pub(crate) fn honours_session(&self, key: KeyId, expires_at: UnixMillis) -> bool {
-        self.inner.retired.read().honours(key, expires_at)
+        let retired = self.inner.retired.read();
+        !retired.is_exposed(key) && retired.honours(key, expires_at)
+    }
+
+    /// The generation of the keys that new objects and messages get. It reads no record, and lags by seconds.
+    pub fn key_generation(&self) -> KeyGeneration {
+        let retired = self.inner.retired.read();
+        retired.last_theft.as_ref().map(|theft| theft.generation).unwrap_or_default()
+    }
+
+    /// The keyring's control keys that no theft has exposed, beginning with the one in use; `None` before the first rotation after a
+    /// theft. A service mixes them into a signing key that a thief may have read from its record. It reads no record.
+    pub fn keys_since_theft(&self) -> Option<Vec<Part>> {
+        let retired = self.inner.retired.read();
+        let (pairs, _) = retired.last_theft.as_ref()?.unexposed.as_chunks();
+        let used = pairs.iter().rev().map(|[_cluster, control]| *control);
+        let ids = used.chain(retired.next.map(|next| next.control));
+        let keyring = self.keyring();
+        Some(ids.filter_map(|id| keyring.as_ref()?.find(id).cloned()).collect())
     }
 
     /// Every machine's keyring worker calls this every few seconds, which keeps [`RetiredKeys`] current.
     async fn known(&self) -> Result<Option<(Known, Revision)>, KvError> {
         let found = control::read::<Known>(&*self.inner.kv, &KEYRING.key(&[])?).await?;
         if let Some((known, revision)) = &found {
-            let mut retired = self.inner.retired.write();
-            if retired.revision < Some(*revision) {
-                let (keys, since) = (known.spare.clone(), known.spare_since_ms.unwrap_or_default());
-                *retired = RetiredKeys { revision: Some(*revision), keys, since };
-            }
+            self.note(known, *revision);
         }
         Ok(found)
+    }
+
+    fn note(&self, known: &Known, revision: Revision) {
+        let mut retired = self.inner.retired.write();
+        if retired.revision < Some(revision) {
+            *retired = RetiredKeys::of(known, revision);
+        }
     }
 
     /// Whether the record was still of `revision`, and is this now.
@@ -431,6 +540,9 @@ impl Keychain {
         let mut batch = Batch::default();
         control::put(&mut batch, KEYRING.key(&[])?, revision, known)?;
         let committed = commit_known(&*self.inner.kv, (self.inner.writer)(), batch).await?;
+        if let Some(revision) = committed {
+            self.note(known, revision);
+        }
         Ok(committed.is_some())
     }
 }
@@ -445,7 +557,7 @@ mod tests {
     fn sessions_outlive_one_rotation_and_not_two() {
         let id = |byte| KeyId::from_bytes([byte; 16]);
         let keys = [1, 2, 3, 4].map(id).into();
-        let retired = RetiredKeys { revision: None, keys, since: UnixMillis(1000) };
+        let retired = RetiredKeys { keys, since: UnixMillis(1000), ..RetiredKeys::default() };
         let (last, later) = (UnixMillis(129_601_000), UnixMillis(129_601_001));
         assert!(retired.honours(id(4), last) && !retired.honours(id(4), later));
         assert!(retired.honours(id(6), later) && !retired.honours(id(2), UnixMillis(0)));
@@ -466,6 +578,8 @@ mod tests {
             spare,
             spare_since_ms: None,
             checks,
+            next_kind: RotationKind::Routine,
+            last_theft: None,
         };
         let old = format!(r#"{{"v":1,"cluster":"{}","control":"{}""#, uuid(1), uuid(2));
         assert_eq!(serde_json::to_string(&known).expect("JSON"), format!("{old}}}"));
@@ -477,6 +591,17 @@ mod tests {
             uuid(4),
             uuid(5),
             uuid(6)
+        );
+        assert_eq!(serde_json::to_string(&known).expect("JSON"), text);
+        assert_eq!(serde_json::from_str::<Known>(&text).expect("a record"), known);
+
+        let last_theft = LastTheft::after(None, RotationKind::AfterTheft, pair(1).ids());
+        let known = Known { next_kind: RotationKind::AfterTheft, last_theft, ..known };
+        let text = format!(
+            r#"{},"next_kind":"after_theft","last_theft":{{"generation":1,"unexposed":["{}","{}"]}}}}"#,
+            text.trim_end_matches('}'),
+            uuid(1),
+            uuid(2)
         );
         assert_eq!(serde_json::to_string(&known).expect("JSON"), text);
         assert_eq!(serde_json::from_str::<Known>(&text).expect("a record"), known);

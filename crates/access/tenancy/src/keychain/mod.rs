@@ -6,6 +6,7 @@
 mod keyring;
 mod rotation;
 mod seen;
+mod theft;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -23,6 +24,7 @@ use types::{AccountId, Revision, hex};
 pub use keyring::{RotationError, Sealer, Stage};
 pub use rotation::Rotation;
 pub use seen::SeenKeys;
+pub use theft::{KeyGeneration, RotationKind};
 
 /// `/tenants/ACCOUNT/keys`; what is wrapped is in hexadecimal digits.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -268,7 +268,7 @@ mod tests {
     use keys::{Generation, Keyring};
 
     use super::super::tests::keychains;
-    use super::super::{Recorded, Stage};
+    use super::super::{Recorded, RotationKind, Stage};
     use super::*;
 
     fn account(number: u64) -> AccountId {
@@ -334,7 +334,7 @@ mod tests {
             recorded(&one, tenant).await;
         }
         let new = old.renewed(&*entropy);
-        one.announce(new.clone()).await.expect("it is named");
+        one.announce(new.clone(), RotationKind::Routine).await.expect("it is named");
         assert!(one.is_current().await.expect("answers"));
         assert!(!other.is_current().await.expect("answers"), "it lacks the next keys");
         let Stage::Spreading(next) = other.stage().await.expect("answers") else { panic!("no") };
@@ -344,7 +344,7 @@ mod tests {
         assert!(other.wants(&new).await.expect("answers") && other.adopt(new).await.expect("yes"));
         one.use_next(&next).await.expect("answers");
         assert_eq!(one.stage().await.expect("answers"), Stage::Sealing);
-        let again = one.announce(old.renewed(&*entropy)).await;
+        let again = one.announce(old.renewed(&*entropy), RotationKind::Routine).await;
         assert!(matches!(again, Err(RotationError::NoKeyring)), "it lacks what is in use");
 
         let sealer = one.sealer().await.expect("answers").expect("it is here");

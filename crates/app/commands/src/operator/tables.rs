@@ -3,6 +3,7 @@
 use std::fmt::{self, Write as _};
 
 use control::encryption::kms::{KmsKeyInfo, RewrappedKeys};
+use control::encryption::rewrite::RewriteStatus;
 use control::encryption::rotations::RotationInfo;
 use control::encryption::sealing::SealingStatus;
 use control::identities::keys::{KeyInfo, NewKey};
@@ -60,6 +61,7 @@ columns!(NodeInfo: id, state, zone, roles, urls);
 columns!(NodeVersion: id, name, speaks);
 columns!(UpgradeStatus: cluster, possible);
 columns!(SealingStatus: began_at_ms, ended_at_ms, examined, sealed_versions, sealed_bytes, failed);
+columns!(RewriteStatus: began_at_ms, ended_at_ms, examined, rewritten_versions, rewritten_bytes, failed, open_uploads);
 columns!(TieredDrive: id, tier);
 columns!(ChangedDrive: id, wanted);
 columns!(NewDrive: id, node, wanted, path);
@@ -166,7 +168,7 @@ macro_rules! single_rows {
     )+};
 }
 
-single_rows!(SealingStatus, NodeInfo, RevokedToken, BucketClass, ClockStatus);
+single_rows!(RewriteStatus, SealingStatus, NodeInfo, RevokedToken, BucketClass, ClockStatus);
 single_rows!(KmsKeyInfo, RewrappedKeys);
 
 impl<R: Row> Render for Vec<R> {

@@ -4,7 +4,8 @@ use std::path::PathBuf;
 
 use clap::builder::BoolishValueParser;
 use clap::{Args, Subcommand};
-use control::{encryption::rotations, identities::keys, tenants};
+use control::encryption::{rewrite, rotations};
+use control::{identities::keys, tenants};
 
 use super::keyring::SaveArgs;
 use super::{CallArgs, document};
@@ -17,6 +18,10 @@ const NO_KEYS: &str = "No keys were made with `undercroft key create`. The first
     UNDERCROFT_ACCESS_KEY_ID.";
 const SAVE_AGAIN: &str = "\nThe keyring has new keys, and your copy of it stops opening the data within seconds. Save it \
     again now: `undercroft key save FILE`.";
+const OLD_OBJECTS: &str =
+    "Existing objects keep their data keys until you run `undercroft key rewrite`.";
+const REWRITE_INCOMPLETE: &str = "Warning: some objects still have their former keys. The server's log names the failed \
+    versions. Mend or delete them, let the open uploads end, and run `undercroft key rewrite` again.";
 
 /// `tenant`.
 #[derive(Debug, Subcommand)]
@@ -160,6 +165,17 @@ pub enum KeyCommand {
     },
     /// Show the progress of key rotations.
     Rotations(CallArgs),
+    /// Re-encrypt old objects after `key rotate --all`.
+    ///
+    /// The server reads and writes every version from before that rotation, in the background. ETags, version ids, dates and
+    /// locks stay. See docs/operate/jobs.md.
+    Rewrite {
+        /// Show the progress, and start nothing.
+        #[arg(long)]
+        status: bool,
+        #[command(flatten)]
+        call: CallArgs,
+    },
     /// Save a verified copy of the keyring.
     ///
     /// Without the keyring you cannot read any data. The health report warns when the copy is stale.
@@ -181,6 +197,11 @@ pub struct ScopeArgs {
     /// Your saved copy stops decrypting objects and tables. Keep it for as long as you keep older backups.
     #[arg(long)]
     keyring: bool,
+    /// After a theft: rotate the keyring, give buckets and queues new keys, and end all sessions.
+    ///
+    /// Ban a stolen machine first, or it gets the new keys too. Then run `key save` at once.
+    #[arg(long)]
+    all: bool,
 }
 
 impl TenantCommand {
@@ -260,13 +281,9 @@ impl KeyCommand {
             Self::Delete { id, call } => {
                 call.run_for_reply(keys::RemoveKey { id }).map(print_warnings)
             }
-            Self::Rotate { scope: ScopeArgs { tenant, all_tenants, keyring }, call } => {
-                call.run(rotations::Rotate { tenant, all_tenants, keyring })?;
-                if keyring {
-                    eprintln!("{SAVE_AGAIN}");
-                }
-                Ok(())
-            }
+            Self::Rotate { scope, call } => rotate(scope, call),
+            Self::Rewrite { status: false, call } => call.run(rewrite::StartRewrite),
+            Self::Rewrite { status: true, call } => show_rewrite(call),
             Self::Rotations(call) => {
                 if call.run_for_reply(rotations::ListRotations)?.is_empty() {
                     eprintln!("No rotation is in progress.");
@@ -276,6 +293,26 @@ impl KeyCommand {
             Self::Save(args) => args.run(),
         }
     }
+}
+
+fn rotate(scope: ScopeArgs, call: CallArgs) -> anyhow::Result<()> {
+    let ScopeArgs { tenant, all_tenants, keyring, all } = scope;
+    call.run(rotations::Rotate { tenant, all_tenants, keyring, all })?;
+    if keyring || all {
+        eprintln!("{SAVE_AGAIN}");
+    }
+    if all {
+        eprintln!("{OLD_OBJECTS}");
+    }
+    Ok(())
+}
+
+fn show_rewrite(call: CallArgs) -> anyhow::Result<()> {
+    let status = call.run_for_reply(rewrite::GetRewrite)?;
+    if status.ended_at_ms.is_some() && status.failed + status.open_uploads > 0 {
+        eprintln!("{REWRITE_INCOMPLETE}");
+    }
+    Ok(())
 }
 
 fn print_warnings(keys: Vec<keys::KeyInfo>) {

@@ -1,6 +1,7 @@
 //! Operations on encryption at rest, and on its keys.
 
 pub mod kms;
+pub mod rewrite;
 pub mod rotations;
 pub mod sealing;
 pub mod switch;

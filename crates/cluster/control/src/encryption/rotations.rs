@@ -5,7 +5,7 @@ use kv::KvError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tables::engine::sealed_so_far;
-use tenancy::RotationError;
+use tenancy::{RotationError, RotationKind};
 use types::{ErrorKind, NodeId, UnixMillis, limits};
 
 use crate::handles::Control;
@@ -16,7 +16,7 @@ use crate::tenants::TenantsError;
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ListRotations;
 
-/// Starts a rotation of the keys that seal tables and secrets, while the cluster serves. Takes exactly one of the three fields.
+/// Starts a rotation of the keys that seal tables and secrets, while the cluster serves. Takes exactly one of the four fields.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Rotate {
     /// Rotates the table keys of this tenant, given by name or account number.
@@ -27,6 +27,9 @@ pub struct Rotate {
     /// Rotates the keys in `keyring.json`, and with them the keys of all tenants.
     #[serde(default)]
     pub keyring: bool,
+    /// After a theft: rotates the keyring, gives buckets and queues new keys for new data, and ends all sessions. Needs format 5.
+    #[serde(default)]
+    pub all: bool,
 }
 
 /// A key rotation in progress.
@@ -46,7 +49,7 @@ pub struct RotationInfo {
 #[derive(Debug, thiserror::Error)]
 pub enum RotationsError {
     /// The request sets none or several of its fields.
-    #[error("say one of `tenant`, `all_tenants` and `keyring`")]
+    #[error("say one of `tenant`, `all_tenants`, `keyring` and `all`")]
     Scope,
     /// The tenant was not found.
     #[error(transparent)]
@@ -91,13 +94,14 @@ impl Operation for Rotate {
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
         let keychain = &control.keyring.keychain;
-        match (self.tenant, self.all_tenants, self.keyring) {
-            (Some(tenant), false, false) => {
+        match (self.tenant, self.all_tenants, self.keyring, self.all) {
+            (Some(tenant), false, false, false) => {
                 let account = control.tenants().show(&tenant).await?.tenant;
                 keychain.rotate(account).await?;
             }
-            (None, true, false) => keychain.rotate_all().await?,
-            (None, false, true) => control.keyring.renew().await?,
+            (None, true, false, false) => keychain.rotate_all().await?,
+            (None, false, true, false) => control.keyring.renew(RotationKind::Routine).await?,
+            (None, false, false, true) => control.keyring.renew(RotationKind::AfterTheft).await?,
             _ => return Err(RotationsError::Scope),
         }
         list(control).await

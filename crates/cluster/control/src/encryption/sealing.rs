@@ -1,6 +1,6 @@
 //! Operations that seal the objects of format 1 in the background.
 
-use object_records::sealing_scan::SealingScan;
+use object_records::sealing_scan::{ScanKind, SealingScan};
 use objects::Failure;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -77,7 +77,7 @@ impl Operation for GetSealing {
     type Error = SealingError;
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
-        Ok(status(control.engine.sealing_progress().await?))
+        Ok(status(control.engine.sealing_progress(ScanKind::Plain).await?))
     }
 }
 

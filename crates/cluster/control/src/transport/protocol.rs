@@ -65,7 +65,8 @@ pub(crate) fn encode(name: &str, mut arguments: Value) -> Value {
             fleet("clock", json!({ "is_right": verb == "confirm" }))
         }
         ("rotate", "") => {
-            let flag = ["keyring", "all_tenants"].into_iter().find(|flag| arguments[*flag] == true);
+            let flags = ["all", "keyring", "all_tenants"];
+            let flag = flags.into_iter().find(|flag| arguments[*flag] == true);
             let whose = flag.map_or_else(|| json!({ "tenant": arguments["tenant"] }), Value::from);
             fleet(name, json!({ "whose": whose }))
         }

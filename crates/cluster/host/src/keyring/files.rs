@@ -8,7 +8,7 @@ use bucket_keys::BucketKeys;
 use keys::Keyring;
 use runtime::Runtime;
 use runtime::disk::Disk;
-use tenancy::{Keychain, RotationError, Stage};
+use tenancy::{Keychain, RotationError, RotationKind};
 use types::ErrorKind;
 
 use super::copies::{DriveList, KeyringCopies};
@@ -249,15 +249,13 @@ impl KeyringFiles {
     ///
     /// # Errors
     /// When another rotation is under way, or the file cannot be written. Nothing has changed then.
-    pub(super) async fn renew(&self) -> Result<(), RenewError> {
+    pub(super) async fn renew(&self, kind: RotationKind) -> Result<(), RenewError> {
         let keychain = self.keychain();
         let keyring = keychain.keyring().ok_or(RotationError::NoKeyring)?;
-        if keychain.stage().await.map_err(RotationError::from)? == Stage::Sealing {
-            return Err(RotationError::UnderWay.into());
-        }
+        keychain.admit_rotation(kind).await?;
         let renewed = keyring.renewed(&*self.runtime.entropy);
         self.store(&renewed).map_err(RenewError::File)?;
-        keychain.announce(renewed).await?;
+        keychain.announce(renewed, kind).await?;
         self.spread().await;
         Ok(())
     }

@@ -13,7 +13,7 @@ use object_records::Record as _;
 use object_records::hold::{self, Hold};
 use runtime::{Progress, Runtime, Worker};
 use tenancy::access_keys::AccessKeys;
-use tenancy::{Keychain, Stage};
+use tenancy::{Keychain, RotationKind, Stage};
 use tokio::sync::Mutex;
 use types::{NodeId, Revision, UnixMillis};
 
@@ -128,9 +128,9 @@ impl KeyringRotation {
     /// # Errors
     /// [`RenewError`].
     #[runtime::boxed]
-    pub async fn renew(&self) -> Result<(), RenewError> {
+    pub async fn renew(&self, kind: RotationKind) -> Result<(), RenewError> {
         let _turn = self.turn.lock().await;
-        self.files.renew().await
+        self.files.renew(kind).await
     }
 
     /// The progress of the keyring's rotation; `None` without one.
@@ -487,7 +487,7 @@ mod tests {
         batch.put(key.clone(), format!(r#"{{"v":1,"id":{},"sealed_secret":"{old}"}}"#, u64::MAX));
         commit_known(&*bed.kv, (one.writer)(), batch).await.expect("answers");
 
-        one.custodian.renew().await.expect("renewed");
+        one.custodian.renew(RotationKind::Routine).await.expect("renewed");
         let Stage::Spreading(keys) = one.stage().await else { panic!("no new keys") };
         keychain.use_next(&keys).await.expect("answers");
         one.seal_all().await;
@@ -524,7 +524,10 @@ mod tests {
 
         // One machine is off. Two operators ask at once, and the later one's keys count.
         bed.stop(third, three);
-        let both = tokio::join!(one.custodian.renew(), two.custodian.renew());
+        let both = tokio::join!(
+            one.custodian.renew(RotationKind::Routine),
+            two.custodian.renew(RotationKind::Routine)
+        );
         assert!(both.0.is_ok() && both.1.is_ok(), "{both:?}");
         for machine in [&one, &two] {
             machine.custodian.look().await.expect("it asks");
@@ -540,7 +543,12 @@ mod tests {
         three.custodian.look().await.expect("it asks");
         one.custodian.go_on().await.expect("they are used");
         assert_eq!(one.stage().await, Stage::Sealing);
-        let refused = two.custodian.renew().await.expect_err("one after the other").to_string();
+        let refused = two
+            .custodian
+            .renew(RotationKind::Routine)
+            .await
+            .expect_err("one after the other")
+            .to_string();
         assert!(refused.contains("key rotations"), "{refused}");
         bed.stop(second, two);
         one.seal_all().await;
@@ -574,7 +582,7 @@ mod tests {
         for machine in [&one, &two, &three] {
             let KeyringRotation { records, keychain, access_keys, files, .. } = &machine.custodian;
             let data_key = files.bucket_keys().unwrap(bucket, &wrapped).await;
-            assert_eq!(*data_key.expect("it opens"), [7; 32]);
+            assert_eq!(*data_key.expect("it opens").key, [7; 32]);
             access_keys.load().await.expect("they are read");
             let found = machine.credentials.find(made.key.id.as_str()).expect("it opens");
             assert_eq!(found.secret.expose(), made.key.secret.expose());

@@ -169,7 +169,7 @@ async fn a_drive_counts_only_while_it_holds_the_current_keyring() {
     assert_eq!(holders(&files), [0]);
     files.spread().await;
     assert_eq!(holders(&files), [0, 1]);
-    files.renew().await.expect("renewed");
+    files.renew(tenancy::RotationKind::Routine).await.expect("renewed");
     assert_eq!(machine.text("b/meta/keyring.copy.json"), machine.text(FILE));
 
     // A replaced drive starts without a copy.

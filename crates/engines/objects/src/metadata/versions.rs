@@ -338,12 +338,16 @@ impl Engine {
                 [place.object_key(&found.object, found.is_head), place.body_key(&found.object)];
             let [record, beside] = self.look_from(keys, floor).await?;
             found.beside = beside;
-            // A sealed, versioned body never moves or changes, so it still fits a record that has changed meanwhile.
-            let is_same = record.is_some_and(|record| record.revision == found.revision);
-            let stays = found.object.lineage.naming != VersionNaming::Unversioned
-                && found.object.seal.is_some();
-            if is_same || (stays && found.beside.is_some()) {
+            if record.is_some_and(|record| record.revision == found.revision) {
                 return Ok(found);
+            }
+            // A sealed, versioned body changes only with its seal, so it may still fit a record that has changed meanwhile.
+            let is_versioned = found.object.lineage.naming != VersionNaming::Unversioned;
+            if is_versioned && found.object.seal.is_some() {
+                let now = self.read_with_body(place, found.bucket, found.object.version).await?;
+                if let Some(now) = now.filter(|now| now.object.seal == found.object.seal) {
+                    return Ok(StoredObject { beside: now.beside, ..found });
+                }
             }
         }
         Err(Failure::Contended.into())

@@ -1,7 +1,7 @@
 //! CopyObject: the copy shares the source's blob or part set, so it writes no bytes, whatever the size. Small bodies,
 //! which lie beside their object, are copied. The copy wraps the same data key under its own key. It rewrites the bytes
-//! only if exactly one of the two is plaintext, the storage class changes, or it joins the parts of a short source. It
-//! fails if the source cannot be read, so that no unreadable object replaces a good one.
+//! only if exactly one of the two is plaintext, the storage class changes, it joins the parts of a short source, or a theft
+//! has exposed the data key. It fails if the source cannot be read, so that no unreadable object replaces a good one.
 
 use std::iter;
 use std::ops::Range;
@@ -245,7 +245,9 @@ impl Engine {
         let changes_form = key.is_some() != object.seal.is_some();
         let joins =
             matches!(object.body, Body::Parts(_)) && object.len < request.joined_below_bytes;
-        if !changes_form && !joins && (!moves || object.body == Body::Inline) {
+        let generation = self.inner.keys.keychain().key_generation();
+        let is_exposed = source.key.as_ref().is_some_and(|key| key.is_exposed(generation));
+        if !changes_form && !joins && !is_exposed && (!moves || object.body == Body::Inline) {
             job.rewritten = None;
             return Ok(true);
         }

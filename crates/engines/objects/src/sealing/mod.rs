@@ -12,7 +12,7 @@ mod switch;
 
 use std::hash::{Hash, Hasher};
 
-use bucket_keys::{DataKey, KeyChoice, KeyError};
+use bucket_keys::{BucketKeys, DataKey, KeyChoice, KeyError, UnwrappedKey};
 pub use keys::CustomerKey;
 use keys::OpenError;
 use kv::ReadFloor;
@@ -20,7 +20,7 @@ use object_records::Home;
 use object_records::seal::{BucketEncryption, EncryptionInfo, KmsOptions, Seal};
 use object_records::setting::BucketSetting;
 use runtime::Entropy;
-use tenancy::BucketRef;
+use tenancy::{BucketRef, KeyGeneration};
 use types::{BucketId, ErrorKind};
 
 pub(crate) use bodies::{open_inline, seal_inline};
@@ -93,7 +93,9 @@ impl From<KeyError> for Failure {
         match error {
             KeyError::InvalidKeyId | KeyError::NoSuchKey(_) => SealError::NoSuchKey(reason).into(),
             KeyError::Disabled(_) => SealError::KeyDisabled(reason).into(),
-            KeyError::TooManyKeys => SealError::TooManyKeys(reason).into(),
+            KeyError::TooManyKeys | KeyError::TooManyGenerations => {
+                SealError::TooManyKeys(reason).into()
+            }
             KeyError::NoKeyring | KeyError::Service(_) => SealError::KeyUnavailable(reason).into(),
             KeyError::NoSuchBucket => Self::NoSuchBucket,
             KeyError::Damaged => Self::Damaged("wrapped key"),
@@ -106,6 +108,8 @@ impl From<KeyError> for Failure {
 pub(crate) struct BodyKey {
     pub(crate) data_key: DataKey,
     pub(crate) seal_id: u128,
+    /// The generation of the bucket key under which it was stored; `None` for a new key, and under SSE-C.
+    generation: Option<KeyGeneration>,
 }
 
 impl Hash for BodyKey {
@@ -118,7 +122,35 @@ impl BodyKey {
     pub(crate) fn random(entropy: &dyn Entropy) -> Self {
         let mut data_key = DataKey::default();
         entropy.fill(&mut *data_key);
-        Self { data_key, seal_id: entropy.u128() }
+        Self { data_key, seal_id: entropy.u128(), generation: None }
+    }
+
+    /// Opens a `seal` in `bucket` that has no SSE-C.
+    pub(crate) async fn unwrap(
+        keys: &BucketKeys,
+        bucket: BucketId,
+        seal: &Seal,
+    ) -> Result<Self, KeyError> {
+        let UnwrappedKey { key, generation } = keys.unwrap(bucket, &seal.wrapped).await?;
+        Ok(Self { data_key: key, seal_id: seal.id, generation: Some(generation) })
+    }
+
+    /// Wraps it under a key of `bucket`. A stored key keeps its generation, so that the rewrite after a theft finds its copies too.
+    pub(crate) async fn wrap(
+        &self,
+        keys: &BucketKeys,
+        bucket: &BucketRef,
+        choice: KeyChoice<'_>,
+    ) -> Result<Vec<u8>, KeyError> {
+        match self.generation {
+            Some(generation) => keys.wrap_in(generation, bucket, choice, &self.data_key).await,
+            None => keys.wrap(bucket, choice, &self.data_key).await,
+        }
+    }
+
+    /// Whether it is from before the theft that began the `current` generation.
+    pub(crate) fn is_exposed(&self, current: KeyGeneration) -> bool {
+        self.generation.is_some_and(|own| own < current)
     }
 
     /// The key for a new part of the upload that has this key.
@@ -128,7 +160,7 @@ impl BodyKey {
 
     /// The key of a stored part.
     pub(crate) fn with_id(&self, seal_id: u128) -> Self {
-        Self { data_key: self.data_key.clone(), seal_id }
+        Self { data_key: self.data_key.clone(), seal_id, generation: self.generation }
     }
 }
 
@@ -209,7 +241,7 @@ impl Engine {
                 EncryptionInfo::Named(options) => KeyChoice::Named(&options.key_id),
                 EncryptionInfo::Managed | EncryptionInfo::Customer => KeyChoice::Managed,
             };
-            self.inner.keys.wrap(bucket, choice, &key.data_key).await?
+            key.wrap(&self.inner.keys, bucket, choice).await?
         };
         Ok(Seal { id: key.seal_id, wrapped, encryption })
     }
@@ -226,8 +258,8 @@ impl Engine {
             EncryptionInfo::Managed => KeyChoice::Managed,
             EncryptionInfo::Named(options) => KeyChoice::Named(&options.key_id),
         };
-        let data_key = self.inner.keys.unwrap(from, &seal.wrapped).await?;
-        Ok(Seal { wrapped: self.inner.keys.wrap(to, choice, &data_key).await?, ..seal.clone() })
+        let key = BodyKey::unwrap(&self.inner.keys, from, seal).await?;
+        Ok(Seal { wrapped: key.wrap(&self.inner.keys, to, choice).await?, ..seal.clone() })
     }
 
     /// The key of an object or an upload in `bucket`; `None` for plain bytes.
@@ -239,11 +271,10 @@ impl Engine {
     ) -> Result<Option<BodyKey>, Failure> {
         let data_key = check_customer_key(seal, customer)?;
         let Some(seal) = seal else { return Ok(None) };
-        let data_key = match data_key {
-            Some(data_key) => data_key,
-            None => self.inner.keys.unwrap(bucket, &seal.wrapped).await?,
-        };
-        Ok(Some(BodyKey { data_key, seal_id: seal.id }))
+        Ok(Some(match data_key {
+            Some(data_key) => BodyKey { data_key, seal_id: seal.id, generation: None },
+            None => BodyKey::unwrap(&self.inner.keys, bucket, seal).await?,
+        }))
     }
 }
 

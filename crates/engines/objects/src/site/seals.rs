@@ -58,8 +58,7 @@ impl Engine {
         if seal.encryption == EncryptionInfo::Customer {
             return Err(SealError::KeyRequired.into());
         }
-        let data_key = self.inner.keys.for_upkeep().unwrap(bucket, &seal.wrapped).await?;
-        Ok(Some(BodyKey { data_key, seal_id: seal.id }))
+        Ok(Some(BodyKey::unwrap(&self.inner.keys.for_upkeep(), bucket, seal).await?))
     }
 
     /// Gives `seal` the wrapping of the bucket that takes its version.
@@ -76,7 +75,7 @@ impl Engine {
         Ok(())
     }
 
-    async fn wrap_for_upkeep(
+    pub(crate) async fn wrap_for_upkeep(
         &self,
         bucket: &BucketRef,
         encryption: &EncryptionInfo,
@@ -87,6 +86,6 @@ impl Engine {
             EncryptionInfo::Named(options) => KeyChoice::Named(&options.key_id),
             EncryptionInfo::Customer => return Err(SealError::KeyRequired.into()),
         };
-        Ok(self.inner.keys.for_upkeep().wrap(bucket, choice, &key.data_key).await?)
+        Ok(key.wrap(&self.inner.keys.for_upkeep(), bucket, choice).await?)
     }
 }

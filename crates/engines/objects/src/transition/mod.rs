@@ -18,6 +18,7 @@ use runtime::Urgency;
 use types::StorageClass;
 
 pub(crate) use draft::{PartSetDraft, put_part};
+pub(crate) use seal::{SealGoal, SealOutcome};
 
 use crate::engine::Engine;
 use crate::error::Failure;
@@ -36,7 +37,7 @@ pub(crate) enum BodyDestination {
     Tier(DriveTier),
     /// No bytes move.
     Unchanged,
-    /// The same place, under a key.
+    /// The same place, under a new key.
     Sealed,
 }
 

@@ -1,7 +1,7 @@
 //! The worker that seals the versions of format 1.
 
 use object_records::object::{self, Body, Object};
-use object_records::sealing_scan::SealingScan;
+use object_records::sealing_scan::{ScanKind, SealingScan};
 use object_records::{Kind, Record as _, kind_of};
 use objects::*;
 use runtime::Progress;
@@ -15,7 +15,11 @@ async fn seal_all(engine: &Engine) -> SealingScan {
     loop {
         let worker = engine.workers().into_iter().find(|worker| worker.name() == "seal");
         if worker.expect("a worker").step().await.expect("a step") != Progress::More {
-            return engine.sealing_progress().await.expect("a read").expect("a scan");
+            return engine
+                .sealing_progress(ScanKind::Plain)
+                .await
+                .expect("a read")
+                .expect("a scan");
         }
     }
 }

@@ -47,7 +47,7 @@ impl GrowthLimit for Room {
 }
 
 /// The bucket can have snapshots once it is versioned.
-async fn counted() -> World {
+pub async fn counted() -> World {
     let world = World::new().await;
     world.use_format_3().await;
     // The gate refuses an author whose tenant has no record.
@@ -74,7 +74,7 @@ async fn with_snapshot(small: usize) -> World {
     world
 }
 
-async fn begin(world: &World, name: &str) -> Result<BucketId, CreateBucketError> {
+pub async fn begin(world: &World, name: &str) -> Result<BucketId, CreateBucketError> {
     let context = RequestContext::default();
     let author =
         world.gate.author(Requester::new(&world.principal, &context)).await.expect("an author");
@@ -94,7 +94,7 @@ async fn half_filled(world: &World, name: &str) -> BucketId {
     fork
 }
 
-async fn finish(world: &World, fork: BucketId) -> Result<bool, Failure> {
+pub async fn finish(world: &World, fork: BucketId) -> Result<bool, Failure> {
     world.engine.finish_snapshot_work(fork, &world.gate, Duration::from_secs(600)).await
 }
 

@@ -49,6 +49,7 @@ mod spreading;
 mod support;
 mod survey;
 mod sweeps;
+mod thefts;
 mod tiers;
 mod transitions;
 mod uploads;

@@ -17,6 +17,7 @@ from typing import Any
 
 import boto3
 from harness import common
+from harness.waiting import eventually, expect
 import jsonschema
 from harness import sigv4
 
@@ -328,12 +329,17 @@ def remove_targets(api: Api) -> None:
 
 
 def rotations(api: Api) -> None:
-    for wrong in [None, {"tenant": "other", "keyring": True}, {"keyring": False}]:
+    for wrong in [None, {"tenant": "other", "keyring": True}, {"keyring": False}, {"keyring": True, "all": True}]:
         api.call("POST /v1/rotations", body=wrong, expect=400)
     for scope in [{"tenant": "other"}, {"all_tenants": True}]:
         api.call("POST /v1/rotations", body=scope)
+    api.call("POST /v1/rewrite", expect=400)
+    assert api.call("GET /v1/rewrite")["began_at_ms"] is None
     assert api.call("POST /v1/rotations", body={"keyring": True})[0]["of"] == "keyring"
     api.call("GET /v1/rotations")
+    assert api.call("POST /v1/rotations", body={"all": True})[0]["of"] == "keyring"
+    eventually(lambda: expect(api.attempt("POST /v1/rewrite")[0] == 200, "the new keys are not in use"))
+    assert api.call("GET /v1/rewrite")["began_at_ms"] is not None
 
 
 def drives(api: Api, directory: str) -> None:
