@@ -11,7 +11,7 @@ use types::hex;
 use super::keys::FoundMessage;
 use super::moves::QueueMoves;
 use super::record::EventQueue;
-use super::sealing::QueueKey;
+use super::sealing::QueueKeys;
 
 /// A problem of a queue, as a sentence that names the queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,10 +63,10 @@ fn unreadable(record: &Key) -> QueueFault {
     QueueFault::Damaged(format!("the record {} cannot be read", record.as_bytes().escape_ascii()))
 }
 
-fn open_key(queue: &EventQueue, record_key: &Key, keyrings: &[Keyring]) -> Option<QueueKey> {
+fn open_key(queue: &EventQueue, record_key: &Key, keyrings: &[Keyring]) -> Option<QueueKeys> {
     let sealed = hex::decode(queue.sealed_secret.as_ref()?)?;
     let mut opened = keyrings.iter().filter_map(|it| it.open(record_key.as_bytes(), &sealed).ok());
-    QueueKey::from_bytes(&opened.next()?)
+    QueueKeys::from_bytes(&opened.next()?)
 }
 
 /// A digest of a set of keys that does not depend on their order, so that a large queue takes no memory.
@@ -103,7 +103,7 @@ struct MessageTally {
 async fn tally_messages(
     reader: &dyn Reader,
     queue: &EventQueue,
-    key: Option<&QueueKey>,
+    key: Option<&QueueKeys>,
 ) -> Result<MessageTally, KvError> {
     let mut tally = MessageTally::default();
     let mut messages = Cursor::new(reader, queue.all_messages());

@@ -7,7 +7,7 @@ use kv::{Batch, Key, KvError, Write};
 use runtime::Runtime;
 use serde::{Deserialize, Serialize};
 use tenancy::identity::StoredPolicy;
-use tenancy::{QueueAddress, QueueRef};
+use tenancy::{KeyGeneration, QueueAddress, QueueRef};
 use types::{AccountId, QueueName, Revision, UnixMillis};
 
 use super::BATCH_MAX_BYTES;
@@ -36,9 +36,12 @@ pub struct EventQueue {
     /// Format 4: the random id under which its messages lie since the last purge.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) generation: Option<u64>,
-    /// Format 4: the key of its messages. `host` reseals the field of this name in a rotation of the keyring.
+    /// Format 4: the keys of its messages. `host` reseals the field of this name in a rotation of the keyring.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) sealed_secret: Option<String>,
+    /// Format 5: the generation of the newest of these keys.
+    #[serde(default, skip_serializing_if = "KeyGeneration::is_first")]
+    pub(super) key_generation: KeyGeneration,
     /// Format 4: whose messages it has taken so far.
     #[serde(default, skip_serializing_if = "MessageSenders::is_default")]
     pub(super) senders: MessageSenders,
@@ -192,6 +195,7 @@ impl EventQueue {
             settings,
             generation: None,
             sealed_secret: None,
+            key_generation: KeyGeneration::default(),
             senders: MessageSenders::default(),
             shared_in: None,
             last_purge: None,

@@ -1,6 +1,9 @@
 //! The content of a message, and its encryption under the key of its queue.
 //!
-//! A queue gets a random key with its first sealed message. The key never changes: a rotation of the keyring only reseals it.
+//! A queue gets a random key with its first sealed message. A routine rotation of the keyring only reseals it. After a theft, the
+//! next message adds another key. The former ones stay, at 48 bytes each, for the messages that they have sealed.
+
+use std::iter;
 
 use bytes::Bytes;
 use keys::{KeyId, Part};
@@ -19,6 +22,8 @@ use crate::handle::Events;
 const INLINE_MAX_BYTES: usize = 2048;
 const PART_BYTES: usize = 384 << 10;
 const _: () = assert!(PART_BYTES <= limits::KV_VALUE_MAX_BYTES);
+/// A key's id and its secret.
+const KEY_BYTES: usize = 16 + 32;
 /// The sender of the events of buckets.
 const EVENT_SENDER: &str = "s3.amazonaws.com";
 
@@ -75,14 +80,22 @@ impl MessageContent {
     }
 }
 
-/// The key of one queue's messages.
-pub(super) struct QueueKey(Part);
+/// The keys of one queue's messages.
+pub(super) struct QueueKeys {
+    newest: Part,
+    former: Vec<Part>,
+}
 
-impl QueueKey {
-    /// From the opened field of the queue's record: the key's id, then the key.
+impl QueueKeys {
+    /// From the opened field of the queue's record: for each key, oldest first, its id and then its secret.
     pub(super) fn from_bytes(bytes: &[u8]) -> Option<Self> {
-        let (id, secret) = bytes.split_first_chunk()?;
-        Some(Self(Part::new(KeyId::from_bytes(*id), Zeroizing::new(secret.try_into().ok()?))))
+        let parse = |bytes: &[u8]| {
+            let (id, secret) = bytes.split_first_chunk()?;
+            Some(Part::new(KeyId::from_bytes(*id), Zeroizing::new(secret.try_into().ok()?)))
+        };
+        let mut former: Vec<Part> = bytes.chunks(KEY_BYTES).map(parse).collect::<Option<_>>()?;
+        let newest = former.pop()?;
+        Some(Self { newest, former })
     }
 
     /// Completes `message` with `content`, which then opens only under that message's id.
@@ -96,7 +109,7 @@ impl QueueKey {
         let system_bytes = system.into_iter().flatten().map(String::len).sum::<usize>() as u64;
         message.counted_bytes =
             (content.size_bytes() + system_bytes).try_into().unwrap_or(u32::MAX);
-        let sealed = self.0.seal(entropy, message.id.as_bytes(), &content.encode_to_vec());
+        let sealed = self.newest.seal(entropy, message.id.as_bytes(), &content.encode_to_vec());
         let sealed = Bytes::from(sealed);
         if sealed.len() <= INLINE_MAX_BYTES {
             message.sealed = sealed;
@@ -117,7 +130,8 @@ impl QueueKey {
         for part in parts {
             sealed.extend_from_slice(&part.as_ref()?.value);
         }
-        let plain = self.0.open(message.id.as_bytes(), &sealed).ok()?;
+        let mut keys = iter::once(&self.newest).chain(&self.former);
+        let plain = keys.find_map(|key| key.open(message.id.as_bytes(), &sealed).ok())?;
         MessageContent::decode(plain.as_slice()).ok()
     }
 }
@@ -130,63 +144,94 @@ impl Events {
         messages: Vec<FoundMessage>,
         parts: Vec<Option<Versioned>>,
     ) -> Result<Vec<OpenedMessage>, EventError> {
-        let key = match messages.iter().any(|found| found.message.is_sealed()) {
-            true => Some(self.key_of(queue, queue.senders).await?),
-            false => None,
-        };
-        let mut parts = parts.into_iter();
-        let open = |found: FoundMessage| {
-            let own = Vec::from_iter(parts.by_ref().take(found.message.parts as usize));
-            let content = match &key {
-                Some(key) if found.message.is_sealed() => key.open(&found.message, &own),
-                _ => Some(MessageContent::of_event(found.message.plain_body.clone())),
-            };
-            OpenedMessage { found, content }
-        };
-        Ok(messages.into_iter().map(open).collect())
+        let mut contents = self.open_contents(queue, &messages, &parts)?;
+        // A reader that has waited holds an old record, which lacks the key that a later message has added.
+        if contents.iter().any(Option::is_none) {
+            let (current, _) = self.reread(queue).await?;
+            contents = self.open_contents(&current, &messages, &parts)?;
+        }
+        let opened = iter::zip(messages, contents);
+        Ok(opened.map(|(found, content)| OpenedMessage { found, content }).collect())
     }
 
-    /// The key of a queue that is to hold the messages of `senders`. The first call for them records that, and makes the
-    /// key if there is none. The cluster must use format 4.
+    /// The content of each message; `None` for one that the keys in this record do not open.
+    fn open_contents(
+        &self,
+        queue: &EventQueue,
+        messages: &[FoundMessage],
+        mut parts: &[Option<Versioned>],
+    ) -> Result<Vec<Option<MessageContent>>, EventError> {
+        let needs_keys = messages.iter().any(|found| found.message.is_sealed());
+        let keys = match &queue.sealed_secret {
+            Some(_) if needs_keys => Some(self.open_keys(queue)?),
+            _ => None,
+        };
+        let open = |FoundMessage { message, .. }: &FoundMessage| {
+            let own = parts.split_off(..message.parts as usize)?;
+            if !message.is_sealed() {
+                return Some(MessageContent::of_event(message.plain_body.clone()));
+            }
+            keys.as_ref()?.open(message, own)
+        };
+        Ok(messages.iter().map(open).collect())
+    }
+
+    /// The keys of a queue that is to hold new messages of `senders`. The first call for them records that, and makes a key if
+    /// there is none, or only those from before a theft. The cluster must use format 4.
     pub(super) async fn key_of(
         &self,
         queue: &EventQueue,
         senders: MessageSenders,
-    ) -> Result<QueueKey, EventError> {
-        let sealed = match &queue.sealed_secret {
-            Some(sealed) if queue.senders >= senders => sealed.clone(),
-            _ => self.prepare_for(queue, senders).await?,
-        };
-        let opened = self.keychain.open(&queue.record_key()?, &sealed);
-        opened.and_then(|bytes| QueueKey::from_bytes(&bytes)).ok_or(EventError::NoKeyring)
+    ) -> Result<QueueKeys, EventError> {
+        if self.has_fresh_key(queue) && queue.senders >= senders {
+            return self.open_keys(queue);
+        }
+        self.open_keys(&self.prepare_for(queue, senders).await?)
     }
 
-    /// Returns the sealed key, which another request may have made first.
+    fn has_fresh_key(&self, queue: &EventQueue) -> bool {
+        queue.sealed_secret.is_some() && queue.key_generation >= self.keychain.key_generation()
+    }
+
+    fn open_keys(&self, queue: &EventQueue) -> Result<QueueKeys, EventError> {
+        QueueKeys::from_bytes(&self.open_secret(queue)?).ok_or(EventError::NoKeyring)
+    }
+
+    /// The bytes of the queue's keys; empty if it has none.
+    fn open_secret(&self, queue: &EventQueue) -> Result<Zeroizing<Vec<u8>>, EventError> {
+        let Some(sealed) = &queue.sealed_secret else { return Ok(Zeroizing::default()) };
+        self.keychain.open(&queue.record_key()?, sealed).ok_or(EventError::NoKeyring)
+    }
+
+    /// Returns the record with a fresh key, which another request may have made first.
     #[runtime::boxed]
     async fn prepare_for(
         &self,
         queue: &EventQueue,
         senders: MessageSenders,
-    ) -> Result<String, EventError> {
+    ) -> Result<EventQueue, EventError> {
         let runtime = &self.feeds.runtime;
         transact(runtime, || async {
             let (mut current, read) = self.reread(queue).await?;
-            if current.sealed_secret.is_some() && current.senders >= senders {
-                return Ok(current.sealed_secret);
+            let has_fresh_key = self.has_fresh_key(&current);
+            if has_fresh_key && current.senders >= senders {
+                return Ok(Some(current));
             }
             let record_key = current.record_key()?;
             let mut batch = Batch::default();
-            if current.sealed_secret.is_none() {
+            if !has_fresh_key {
                 let sealer = self.keychain.sealer().await?.ok_or(EventError::NoKeyring)?;
+                let former = self.open_secret(&current)?;
                 let key = Part::random(&*runtime.entropy);
-                let bytes = Zeroizing::new([&key.id().to_bytes()[..], key.expose()].concat());
-                current.sealed_secret = Some(sealer.seal(&record_key, &bytes));
+                let all =
+                    Zeroizing::new([&former[..], &key.id().to_bytes(), key.expose()].concat());
+                current.sealed_secret = Some(sealer.seal(&record_key, &all));
+                current.key_generation = sealer.key_generation();
                 batch.guard(sealer.guard());
             }
             current.senders = current.senders.max(senders);
             control::put(&mut batch, record_key, Some(read), &current)?;
-            let is_stored = self.feeds.commit(batch).await?;
-            Ok(current.sealed_secret.filter(|_| is_stored))
+            Ok(self.feeds.commit(batch).await?.then_some(current))
         })
         .await
     }

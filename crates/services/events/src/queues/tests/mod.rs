@@ -23,6 +23,7 @@ use crate::{EventError, Events};
 
 mod moves;
 mod peeks;
+mod thefts;
 
 /// Counts reads, and holds each batch to what etcd takes by default. It yields, so that concurrent calls interleave.
 #[derive(Default)]
