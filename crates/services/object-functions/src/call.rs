@@ -54,7 +54,7 @@ impl ObjectFunctions {
         // A key with a part `..` must reach the server as it is.
         let url =
             format!("{}/{bucket}/{}", function.s3_url, percent::encode(key, percent::COMPONENT));
-        let ticket = secrets.issue(call.name, call.object, key, now);
+        let ticket = secrets.issue(&self.keychain, call.name, call.object, key, now)?;
         let echo = [(); 2].map(|()| format!("{:032x}", self.runtime.entropy.u128()));
         let (query, headers) = call.request;
         let event = json!({

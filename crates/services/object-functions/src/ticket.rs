@@ -2,7 +2,7 @@
 
 use aws_lc_rs::hmac;
 use serde::{Deserialize, Serialize};
-use tenancy::Author;
+use tenancy::{Author, Keychain};
 use types::{AccountId, BucketId, UnixMillis, hex};
 
 use crate::registry::FunctionSecrets;
@@ -52,25 +52,33 @@ fn signed_text(payload: &str, key: &str) -> String {
 }
 
 impl FunctionSecrets {
-    fn signer(&self) -> hmac::Key {
-        hmac::Key::new(hmac::HMAC_SHA256, self.ticket_key.as_bytes())
+    /// The keys of valid tickets. The first signs new ones. After a theft the stored key is known, so each is derived from it and
+    /// from a key that the thief lacks.
+    fn signers(&self, keychain: &Keychain) -> Vec<hmac::Key> {
+        let stored = hmac::Key::new(hmac::HMAC_SHA256, self.ticket_key.as_bytes());
+        let Some(unexposed) = keychain.keys_since_theft() else { return vec![stored] };
+        let derived = unexposed.iter().map(|key| hmac::sign(&stored, key.expose()));
+        derived.map(|secret| hmac::Key::new(hmac::HMAC_SHA256, secret.as_ref())).collect()
     }
 
     pub(crate) fn issue(
         &self,
+        keychain: &Keychain,
         function: &str,
         object: InputObject,
         key: &str,
         now: UnixMillis,
-    ) -> String {
+    ) -> Result<String, FunctionError> {
+        let signers = self.signers(keychain);
+        let signer = signers.first().ok_or(FunctionError::NoKeyring)?;
         let ticket = Ticket {
             function: function.to_owned(),
             expires_at_ms: UnixMillis(now.0 + TERM_MS),
             object,
         };
         let payload = hex::encode(&serde_json::to_vec(&ticket).unwrap_or_default());
-        let signature = hmac::sign(&self.signer(), signed_text(&payload, key).as_bytes());
-        format!("{payload}.{}", hex::encode(signature.as_ref()))
+        let signature = hmac::sign(signer, signed_text(&payload, key).as_bytes());
+        Ok(format!("{payload}.{}", hex::encode(signature.as_ref())))
     }
 }
 
@@ -95,7 +103,9 @@ impl ObjectFunctions {
             Err(FunctionError::NotFound(_) | FunctionError::Invalid(_)) => return Ok(None),
             opened => opened?.1,
         };
-        let is_signed = hmac::verify(&secrets.signer(), text.as_bytes(), &signature).is_ok();
+        let has_signed = |signer| hmac::verify(signer, text.as_bytes(), &signature).is_ok();
+        let signers = secrets.signers(&self.keychain);
+        let is_signed = signers.iter().any(has_signed);
         Ok((is_signed && self.runtime.clock.now() < claim.expires_at_ms).then_some(claim.object))
     }
 }

@@ -135,3 +135,34 @@ fn check_reports_a_lost_keyring_that_seals_only_access_keys() {
     assert_says(&checked, "no keyring opens the secrets of 1 access key,");
     assert_eq!(checked.status.code(), Some(2));
 }
+
+#[test]
+fn a_rotation_after_a_theft_ends_sessions_and_tickets_and_old_objects_are_rewritten() {
+    soak::needs!(Python);
+    let scratch = Scratch::new();
+    let launch = Launch::serve(&scratch, &["a"]).arg("--allow-outbound=127.0.0.1");
+    let server = started(&launch);
+    let step = |server: &conformance::Server, name: &str| {
+        Client::script("operate/after_theft.py", server, &scratch)
+            .arg(name)
+            .env("UC_PROGRAM", &conformance::server_binary().display().to_string())
+            .succeed();
+    };
+    ask(&scratch, "key rewrite").refused("key rotate --all");
+    step(&server, "rotate");
+    let rewrite = || ask(&scratch, "key rewrite --status --json").json();
+    assert!(rewrite()["began_at_ms"].is_null());
+    ask(&scratch, "key rewrite").succeeded();
+    let server = server.restart();
+    await_health(&server, |_| !rewrite()["ended_at_ms"].is_null());
+    let ended = rewrite();
+    assert_eq!((&ended["rewritten_versions"], &ended["failed"]), (&2.into(), &0.into()), "{ended}");
+    assert_eq!(ended["open_uploads"], 1);
+    assert_says(
+        &ask(&scratch, "key rewrite --status"),
+        "some objects still have their former keys",
+    );
+    step(&server, "read");
+    server.stop();
+    ask(&scratch, "check --data=a").succeeded();
+}
