@@ -52,6 +52,8 @@ pub struct AdminFace {
 pub(crate) struct Router {
     /// Unset while the process starts.
     face: Arc<OnceLock<AdminFace>>,
+    /// Why the start waits for shares, while it does.
+    lock: tokio::sync::watch::Receiver<Option<String>>,
     address: SocketAddr,
     bodies: Budget,
     clock: Arc<dyn Clock>,
@@ -92,11 +94,12 @@ impl Face for Router {
 impl Router {
     pub(crate) fn new(
         face: Arc<OnceLock<AdminFace>>,
+        lock: tokio::sync::watch::Receiver<Option<String>>,
         address: SocketAddr,
         clock: Arc<dyn Clock>,
     ) -> Self {
         let bodies = Budget::new(BODIES_MAX_BYTES, clock.clone(), BODY_WAIT);
-        Self { face, address, bodies, clock }
+        Self { face, lock, address, bodies, clock }
     }
 
     async fn dispatch(
@@ -108,7 +111,8 @@ impl Router {
         if self.address.ip().is_loopback() {
             guards::check_host(head)?;
         }
-        let face = || self.face.get().ok_or_else(Problem::starting);
+        let not_yet = || self.lock.borrow().clone().map_or_else(Problem::starting, Problem::locked);
+        let face = || self.face.get().ok_or_else(not_yet);
         let Some((route, parameter)) = routes::find(&head.method, head.uri.path()) else {
             return face().map(|_| no_route(head));
         };

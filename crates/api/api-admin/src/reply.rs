@@ -74,6 +74,11 @@ impl Problem {
         Self { status: Some("starting"), ..problem }
     }
 
+    pub(crate) fn locked(reason: String) -> Self {
+        let problem = Self::new(StatusCode::SERVICE_UNAVAILABLE, "locked", reason);
+        Self { status: Some("locked"), ..problem }
+    }
+
     pub(crate) fn unknown_worker(error: runtime::UnknownWorker) -> Self {
         let problem = Self::new(StatusCode::NOT_FOUND, "not_found", error.to_string());
         Self { workers: Some(error.known), ..problem }

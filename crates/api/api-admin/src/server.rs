@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use front::{HYPER_MAX_HEADERS, Limits, Listener, Pipeline, PipelineConfig};
 use futures::future::BoxFuture;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinError, JoinHandle};
 
 use crate::face::{AdminFace, Router};
@@ -27,6 +27,7 @@ const LIMITS: Limits = Limits {
 pub struct AdminServer {
     address: SocketAddr,
     face: Arc<OnceLock<AdminFace>>,
+    lock: watch::Sender<Option<String>>,
     /// The task drains when this is dropped.
     running: oneshot::Sender<()>,
     task: JoinHandle<()>,
@@ -45,8 +46,9 @@ impl AdminServer {
     ) -> std::io::Result<Self> {
         let (address, face) = (listener.local_addr()?, Arc::new(OnceLock::new()));
         let (limits, clock) = (limits.unwrap_or(LIMITS), config.runtime.clock.clone());
-        let own =
-            Arc::new(Pipeline::new(Router::new(face.clone(), address, clock.clone()), config));
+        let lock = watch::Sender::default();
+        let router = Router::new(face.clone(), lock.subscribe(), address, clock.clone());
+        let own = Arc::new(Pipeline::new(router, config));
         own.limit_connections(limits.max_connections);
         let started = face.clone();
         let answer = move |request, peer| {
@@ -58,12 +60,17 @@ impl AdminServer {
         let (running, dropped) = oneshot::channel();
         let shutdown = async { drop(dropped.await) };
         let task = tokio::spawn(front::serve(listener, limits, clock, b"", answer, shutdown));
-        Ok(Self { address, face, running, task })
+        Ok(Self { address, face, lock, running, task })
     }
 
     /// The bound address, with the port that was picked.
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Until [`Self::serve`], the 503 says "locked" and gives this `reason`, if there is one.
+    pub fn report_lock(&self, reason: Option<String>) {
+        self.lock.send_replace(reason);
     }
 
     /// Answers from `face` from this call on. The future drains the listener once `stop` resolves, and fails if the listener's task panics.

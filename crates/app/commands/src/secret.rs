@@ -4,8 +4,10 @@ use std::path::PathBuf;
 
 use anyhow::Context as _;
 use clap::{Args, ValueEnum};
-use control::process::machine::ExportAccessKey;
-use host::home::{ADMIN_TOKEN, KEYS, MachineFiles};
+use control::StorePlace;
+use control::process::machine::{ExportAccessKey, ExportMachineSecret, MachineSecret};
+use host::home::MachineFiles;
+use host::keyring;
 
 use crate::operator::CallArgs;
 use crate::store::{RequestScope, StoreArgs};
@@ -41,8 +43,8 @@ impl SecretArgs {
     pub fn run(self) -> anyhow::Result<()> {
         let place = self.store.resolve_running(RequestScope::Machine)?;
         let (name, setting) = match self.name {
-            SecretName::AdminToken => (ADMIN_TOKEN, "admin-token"),
-            SecretName::Credentials => (KEYS, "access-key-id or credentials"),
+            SecretName::AdminToken => (MachineSecret::AdminToken, "admin-token"),
+            SecretName::Credentials => (MachineSecret::Credentials, "access-key-id or credentials"),
             // That key may come from the server's environment, which no file has.
             SecretName::AccessKey => {
                 let secret = CallArgs::ask_at(&place.meta, &ExportAccessKey)?;
@@ -50,12 +52,45 @@ impl SecretArgs {
             }
         };
         let mut paths = places::home_paths(&place.mode, &place.meta)?;
-        let server = running::server_of(&[place.meta]);
+        let server = running::server_of(std::slice::from_ref(&place.meta));
         paths.drives.extend(server.into_iter().flat_map(|server| server.drives));
-        paths.keyring = self.keyring;
-        let text = MachineFiles::load(place.disk, paths)?.get(name).with_context(|| {
-            format!("this store has no {name}: it never started, or has the setting {setting}")
+        paths.keyring.clone_from(&self.keyring);
+        let files = MachineFiles::load(place.disk.clone(), paths)?;
+        let text = match files.is_locked() && !unlock(&files, &place, self.keyring)? {
+            true => ask_server(&place, name)?,
+            false => files.get(name.file_name()).map(|text| text.to_string()),
+        };
+        let text = text.with_context(|| {
+            let file = name.file_name();
+            format!("this store has no {file}: it never started, or has the setting {setting}")
         })?;
         output::write(text.as_bytes())
     }
+}
+
+/// Opens `files` with the `saved` keyring, or with the shares on this machine. Returns whether that was enough.
+fn unlock(
+    files: &MachineFiles,
+    place: &StorePlace,
+    saved: Option<PathBuf>,
+) -> anyhow::Result<bool> {
+    let keyrings = match saved {
+        Some(file) => {
+            let read = keyring::read_saved(&*place.disk, &file);
+            vec![read.with_context(|| format!("{} is no usable keyring", file.display()))?]
+        }
+        None => {
+            let default = places::keyring_at(&place.mode, &place.meta);
+            keyring::at_rest(&*place.disk, &default, &files.paths().drives)
+        }
+    };
+    Ok(keyrings.iter().any(|keyring| files.unlock(keyring)))
+}
+
+fn ask_server(place: &StorePlace, name: MachineSecret) -> anyhow::Result<Option<String>> {
+    let secret = CallArgs::ask_at(&place.meta, &ExportMachineSecret { name }).context(
+        "this machine's secrets are sealed, and its own shares do not open them. Start its server, or give your saved \
+         keyring with --keyring",
+    )?;
+    Ok(secret.map(|secret| secret.0))
 }

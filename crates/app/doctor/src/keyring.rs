@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use host::cluster::{Found, look_at, mount_of};
-use host::keyring::{self, COPY};
+use host::keyring::{self, FoundShares};
 use host::places::META_INSIDE;
 use runtime::disk::{Disk, RealDisk};
 
@@ -22,6 +22,8 @@ pub(crate) struct KeyringFacts {
     volatile: Option<String>,
     /// Keyrings on the drives, although the operator named a file.
     leftovers: Vec<PathBuf>,
+    /// A sentence for each share file that cannot be used.
+    damaged_shares: Vec<String>,
 }
 
 /// `None` when a disk hangs, which has a finding already.
@@ -37,14 +39,22 @@ pub(crate) async fn gather(
 
 fn inspect(path: PathBuf, is_own: bool, drives: &[PathBuf]) -> KeyringFacts {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-    let copies = drives.iter().filter(|_| !is_own).map(|drive| drive.join(META_INSIDE).join(COPY));
-    let usable = keyring::usable(&path, &copies.collect::<Vec<_>>());
+    let with_copies = if is_own { &[] } else { drives };
+    let usable = keyring::at_rest(&*disk, &path, with_copies);
+    let dirs: Vec<_> = with_copies.iter().map(|drive| drive.join(META_INSIDE)).collect();
+    let shares = FoundShares::read(&*disk, &dirs);
+    let has_share = !shares.files.is_empty();
     let needed: Vec<_> =
         drives.iter().flat_map(|drive| keyring::last_key_ids(&*disk, drive)).collect();
     let has_data = drives.iter().any(|drive| matches!(look_at(&disk, drive), Found::Drive(_)));
     let shown = path.display();
     let fault = match keyring::read(&path) {
         _ if usable.iter().any(|found| needed.iter().all(|id| found.find(*id).is_some())) => None,
+        // The other share is on another machine, or in Vault.
+        Ok(None) if has_share && shares.may_open_with_others() => None,
+        Ok(None) if has_share || !shares.faults.is_empty() => {
+            Some("the drives here have fewer than two shares of the keyring".to_owned())
+        }
         Ok(None) => has_data.then(|| format!("the keyring {shown} is missing")),
         Ok(Some(_)) => Some(format!(
             "the keyring {shown} lacks keys that the server last used: it is stale, or of another cluster"
@@ -55,7 +65,13 @@ fn inspect(path: PathBuf, is_own: bool, drives: &[PathBuf]) -> KeyringFacts {
     let leftovers =
         drives.iter().filter(|_| is_own).flat_map(|drive| keyring::keyrings_on(&*disk, drive));
     let leftovers = leftovers.filter(|file| *file != path).collect();
-    KeyringFacts { path, fault, volatile: mount.map(|mount| mount.kind), leftovers }
+    KeyringFacts {
+        path,
+        fault,
+        volatile: mount.map(|mount| mount.kind),
+        leftovers,
+        damaged_shares: shares.faults,
+    }
 }
 
 pub(crate) fn judge(
@@ -91,5 +107,8 @@ pub(crate) fn judge(
         };
         Secrets.warning(format!("despite --keyring, a drive holds {}", file.display()), advice)
     });
-    fault.into_iter().chain(volatile).chain(leftovers).collect()
+    let damaged = facts.damaged_shares.iter().map(|fault| {
+        Secrets.warning(fault, "a server that is unlocked replaces it; if none unlocks, run `undercroft key unlock FILE`")
+    });
+    fault.into_iter().chain(volatile).chain(leftovers).chain(damaged).collect()
 }

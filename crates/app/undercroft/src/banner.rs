@@ -31,6 +31,8 @@ pub(crate) struct Banner<'a> {
     pub(crate) is_one_address: Option<bool>,
     /// The keyring's file.
     pub(crate) keyring: &'a Path,
+    /// Whether shares replace that file.
+    pub(crate) has_shares: bool,
     /// Whether this machine lacks the keyring.
     pub(crate) is_keyring_missing: bool,
     /// Where health and metrics listen, if they do.
@@ -142,11 +144,11 @@ impl Banner<'_> {
         )?;
         writeln!(out, "Metadata:        {}", self.metadata)?;
         writeln!(out, "Credentials:     {}", self.credentials_line())?;
-        writeln!(
-            out,
-            "Keyring:         {} (keep a copy: all data needs it)",
-            self.keyring.display()
-        )?;
+        let keyring = match self.has_shares {
+            true => "in memory, and as shares on the drives".to_owned(),
+            false => self.keyring.display().to_string(),
+        };
+        writeln!(out, "Keyring:         {keyring} (keep a copy: all data needs it)")?;
         if let Some(s3) = self.s3.filter(|_| !self.is_key_ignored()) {
             writeln!(out, "\nTry{}:\n", self.place_of_commands())?;
             self.write_commands(out, s3)?;
@@ -364,6 +366,7 @@ mod tests {
             tables: Ok("0.0.0.0:8000".parse().expect("an address")),
             is_one_address: Some(true),
             keyring: Path::new("keyring.json"),
+            has_shares: false,
             is_keyring_missing: false,
             admin: Some("[::1]:9001".parse().expect("an address")),
             console: Some("0.0.0.0:9002".parse().expect("an address")),

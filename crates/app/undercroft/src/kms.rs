@@ -1,4 +1,4 @@
-//! The settings for default encryption, Vault and named keys.
+//! The settings for default encryption, Vault, named keys and the outside holder of a share.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -54,6 +54,15 @@ pub(crate) struct KmsArgs {
     /// Use Vault only for existing bucket keys, and the keyring for new ones.
     #[arg(long, env = "UNDERCROFT_VAULT_DECRYPT_ONLY")]
     vault_decrypt_only: bool,
+    /// File with a random secret that holds a share of the keyring.
+    ///
+    /// A server with fewer than three drives needs it, or --unlock-vault, for shares. Keep it off the drives, or pass it as
+    /// a systemd credential. Make it with `openssl rand -hex 32`.
+    #[arg(long, value_name = "FILE", env = "UNDERCROFT_UNLOCK_FILE")]
+    pub(crate) unlock_file: Option<PathBuf>,
+    /// Let Vault hold a share of the keyring.
+    #[arg(long, env = "UNDERCROFT_UNLOCK_VAULT")]
+    pub(crate) unlock_vault: bool,
 }
 
 impl KmsArgs {

@@ -102,6 +102,16 @@ impl EarlyListeners {
         Ok(())
     }
 
+    /// The admin listener, if its address was free.
+    pub(crate) fn admin(&self) -> Option<&AdminServer> {
+        self.admin.as_ref()
+    }
+
+    /// The TLS of all listeners, if they have any.
+    pub(crate) fn tls(&self) -> Option<&Tls> {
+        self.tls.as_ref()
+    }
+
     /// The certificates of all listeners; none without TLS.
     pub(crate) fn certificates(&self) -> ServedCertificates {
         self.tls.as_ref().map(Tls::certificates).unwrap_or_default()

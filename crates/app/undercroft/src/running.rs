@@ -1,6 +1,7 @@
 //! Registers a server in the user's runtime directory, where commands find it.
 
 use std::convert::Infallible;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +11,9 @@ use commands::running::{admin_variable, registry};
 use control::Control;
 use control::process::machine::MachineDescription;
 use control::transport::registry::{RegistryEntry, RunningServer};
+use host::home::MachineFiles;
 
+use crate::config::ServerConfig;
 use crate::listeners::Listeners;
 
 /// How often the entry is compared with the drives.
@@ -30,7 +33,30 @@ pub(crate) fn register(
         is_tls: listeners.tls.is_some(),
         admin_variable: admin_variable(),
     };
-    let entry = runtime::off_the_runtime(|| registry().register(&server));
+    enter(&server)
+}
+
+/// Registers a process that waits for shares, so that `key unlock` finds it.
+pub(crate) fn register_locked(
+    config: &ServerConfig,
+    files: &MachineFiles,
+    admin: SocketAddr,
+    is_tls: bool,
+) -> Option<RegistryEntry> {
+    let drives = files.paths().drives.iter().filter_map(|drive| absolute(drive).ok());
+    enter(&RunningServer {
+        meta: absolute(&config.meta).ok()?,
+        drives: drives.collect(),
+        dev_dir: None,
+        socket_dir: PathBuf::new(),
+        admin,
+        is_tls,
+        admin_variable: admin_variable(),
+    })
+}
+
+fn enter(server: &RunningServer) -> Option<RegistryEntry> {
+    let entry = runtime::off_the_runtime(|| registry().register(server));
     entry
         .inspect_err(|error| tracing::info!(%error, "commands need --data to find this server"))
         .ok()

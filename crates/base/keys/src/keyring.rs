@@ -160,6 +160,13 @@ impl Keyring {
         Self { keys }
     }
 
+    /// The same with the keys of `other` that it lacks. They count as older than its own.
+    #[must_use]
+    pub fn with_keys_of(&self, other: &Self) -> Self {
+        let lacking = other.keys.iter().filter(|(_, part)| self.find(part.id()).is_none());
+        Self { keys: lacking.chain(&self.keys).cloned().collect() }
+    }
+
     /// The same without these keys.
     #[must_use]
     pub fn without(&self, ids: &[KeyId]) -> Self {

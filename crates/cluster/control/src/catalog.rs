@@ -7,20 +7,20 @@ use crate::accounting::{quotas, usage};
 use crate::backups::{GetBackups, StartBackup};
 use crate::buckets::{event_targets, functions, links, snapshots};
 use crate::encryption::switch::{DisableEncryption, EnableEncryption, GetEncryption};
-use crate::encryption::{kms, rewrite, rotations, sealing};
+use crate::encryption::{kms, rewrite, rotations, sealing, shares};
 use crate::health::traffic::GetTraffic;
 use crate::identities::keys;
 use crate::identities::operators::{AddOperator, ListOperators, RemoveOperator};
 use crate::identities::{attachments, explain, groups, policies, providers, roles, users};
 use crate::jobs::{CancelJob, ListJobs, ShowJob, StartJob};
-use crate::keyring_copy::{ConfirmKeyringCopy, ExportKeyring};
+use crate::keyring_copy::{ConfirmKeyringCopy, ExportKeyring, UnlockKeyring};
 use crate::one_address::{DisableOneAddress, EnableOneAddress, GetOneAddress};
 use crate::operation::Method::{Delete, Get, Post};
 use crate::operation::{Entry, Request};
 use crate::process::{clock, logs, machine};
 use crate::setup::{ApplySetup, ExportSecrets, ExportSetup};
 use crate::topology::dedication::DedicateDrive;
-use crate::topology::{classes, drives, losses, nodes, tokens, upgrade};
+use crate::topology::{authority, classes, drives, losses, nodes, tokens, upgrade};
 use crate::trace::TraceRequests;
 use crate::transport::backup_stream::{ClientLink, StreamArguments};
 use crate::{metadata, site, status, tenants};
@@ -44,6 +44,9 @@ pub static OPERATIONS: &[Entry] = &[
     Entry::routed::<nodes::DisableNode>(Post, "/v1/nodes/{id}/disable"),
     Entry::routed::<nodes::BanNode>(Post, "/v1/nodes/{id}/ban"),
     Entry::routed::<nodes::RemoveNode>(Post, "/v1/nodes/{id}/remove"),
+    Entry::routed::<authority::AcceptNodeKey>(Post, "/v1/nodes/{id}/accept-key"),
+    Entry::routed::<authority::GetAuthority>(Get, "/v1/authority"),
+    Entry::routed::<authority::RotateAuthority>(Post, "/v1/authority/rotate"),
     Entry::routed::<drives::ListDrives>(Get, "/v1/drives"),
     Entry::routed::<drives::AddDrive>(Post, "/v1/drives"),
     Entry::routed::<losses::CountDriveLoss>(Get, "/v1/drives/{id}/loss"),
@@ -129,6 +132,9 @@ pub static OPERATIONS: &[Entry] = &[
     Entry::routed::<rotations::Rotate>(Post, "/v1/rotations"),
     Entry::routed::<rewrite::GetRewrite>(Get, "/v1/rewrite"),
     Entry::routed::<rewrite::StartRewrite>(Post, "/v1/rewrite"),
+    Entry::routed::<shares::GetShares>(Get, "/v1/key-shares"),
+    Entry::routed::<shares::EnableShares>(Post, "/v1/key-shares/enable"),
+    Entry::routed::<shares::DisableShares>(Post, "/v1/key-shares/disable"),
     Entry::routed::<ListReports>(Get, "/v1/reports"),
     Entry::routed::<ShowReport>(Get, "/v1/reports/{id}"),
     Entry::routed::<AddReport>(Post, "/v1/reports/{id}"),
@@ -177,11 +183,13 @@ pub static OPERATIONS: &[Entry] = &[
     Entry::local::<site::DiscardKept>(),
     Entry::local::<machine::DescribeMachine>(),
     Entry::local::<machine::ExportAccessKey>(),
+    Entry::local::<machine::ExportMachineSecret>(),
     Entry::local::<ApplySetup>(),
     Entry::local::<ExportSetup>(),
     Entry::local::<ExportSecrets>(),
     Entry::local::<ExportKeyring>(),
     Entry::local::<ConfirmKeyringCopy>(),
+    Entry::local::<UnlockKeyring>(),
     Entry::local::<metadata::GetMetadataStatus>(),
     Entry::local::<metadata::Backup>(),
     Entry::local::<metadata::Verify>(),
@@ -387,6 +395,9 @@ mod tests {
                 ("explain", json!({ "caller": "x", "action": "y", "resource": "z" })),
                 ("export_keyring", json!({ "file": "x" })),
                 ("confirm_keyring_copy", json!({ "file": "x", "text": "y" })),
+                ("unlock_keyring", json!({ "text": "y" })),
+                ("export_machine_secret", json!({ "name": "admin_token" })),
+                ("accept_node_key", json!({ "id": "000000000000000a", "key": "ab".repeat(32) })),
                 ("set_tenant", json!({ "tenant": "x" })),
             ] {
                 for name in names.split(' ') {
@@ -402,6 +413,11 @@ mod tests {
 
         fn kms(&mut self) {
             self.fleet(GetEncryption, "encryption", Value::Null);
+            self.fleet(shares::GetShares, "key_shares", Value::Null);
+            self.fleet(shares::EnableShares, "enable_key_shares", Value::Null);
+            self.fleet(shares::DisableShares, "disable_key_shares", Value::Null);
+            self.fleet(authority::GetAuthority, "authority", Value::Null);
+            self.fleet(authority::RotateAuthority, "rotate_authority", Value::Null);
             self.fleet(EnableEncryption, "enable_encryption", Value::Null);
             self.fleet(DisableEncryption, "disable_encryption", Value::Null);
             let (x, key) = (|| "x".to_owned(), || json!({ "name": "x", "tenant": null }));

@@ -251,6 +251,9 @@ fn refusal(reply: &SecretReply) -> &'static str {
     match reply {
         SecretReply::NoSecret => "has no --join-secret",
         SecretReply::WrongSecret => "has another --join-secret",
+        SecretReply::RetiredSecret => {
+            "refuses this --join-secret, which a banned machine has too: give all machines a new one"
+        }
         SecretReply::Unavailable => "cannot admit a machine yet: its log gives the reason",
         SecretReply::Standing { .. } | SecretReply::Token(_) => {
             "does not prove that it has the --join-secret"

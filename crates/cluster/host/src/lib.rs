@@ -4,7 +4,7 @@
 //! machine to its peers and applies the cluster's changes to it. [`home`], [`secrets`] and [`keyring`] keep its own files, and [`clock`] decides whether
 //! the machine's time can be trusted. [`limits`] reads how much memory and how many cores the process may use, and [`memory`]
 //! divides that memory. [`forming`] joins or founds a cluster unattended, [`ephemeral`] prepares a gateway that keeps nothing,
-//! [`farewell`] limits how long a stop waits for other machines, and [`restart`] decides whether a start needs a sweep.
+//! [`unlock`] opens a keyring that shares hold, [`farewell`] limits how long a stop waits for other machines, and [`restart`] decides whether a start needs a sweep.
 //!
 //! Not here: the command line, HTTP, and what operators request (crate `control`).
 
@@ -31,6 +31,7 @@ pub mod restart;
 pub mod secrets;
 mod small_file;
 mod system_files;
+pub mod unlock;
 pub mod watch;
 
 pub use small_file::write_path;

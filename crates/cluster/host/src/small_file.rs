@@ -1,16 +1,17 @@
-//! Reads and replaces whole files.
+//! Reads, replaces and erases whole files.
 
 use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use anyhow::{Context as _, bail};
-use runtime::disk::Disk;
+use runtime::disk::{Disk, File};
 use zeroize::Zeroizing;
 
 const AWAY: &str = "the disk is away";
 const MAX_BYTES: u64 = 64 << 10;
 /// A file of access keys may be long.
-pub(crate) const TEXT_MAX_BYTES: u64 = 64 << 20;
+const TEXT_MAX_BYTES: u64 = 64 << 20;
 
 /// A small file, if it is there.
 ///
@@ -28,6 +29,14 @@ pub(crate) fn read_text(disk: &dyn Disk, path: &Path) -> anyhow::Result<Option<Z
         settings::plain_text(bytes).unwrap_or_else(|_| String::from_utf8_lossy(bytes).into_owned())
     };
     Ok(bytes.map(|bytes| Zeroizing::new(text(&bytes))))
+}
+
+/// The bytes of a file that may hold secrets, if it is there.
+pub(crate) fn read_secret_bytes(
+    disk: &dyn Disk,
+    path: &Path,
+) -> anyhow::Result<Option<Zeroizing<Vec<u8>>>> {
+    Ok(read_at_most(disk, path, TEXT_MAX_BYTES)?.map(Zeroizing::new))
 }
 
 fn read_at_most(disk: &dyn Disk, path: &Path, max_bytes: u64) -> anyhow::Result<Option<Vec<u8>>> {
@@ -88,6 +97,46 @@ pub(crate) fn write_mounted(
         disk.create_dir_all(parent(path))?;
     }
     replace(disk, path, bytes, is_mounted)
+}
+
+/// As [`write_mounted`], and overwrites the bytes of the former file. Blocks.
+pub(crate) fn replace_secret(
+    disk: &dyn Disk,
+    path: &Path,
+    bytes: &[u8],
+    is_mounted: &dyn Fn() -> bool,
+) -> std::io::Result<()> {
+    let former = open_to_erase(disk, path);
+    write_mounted(disk, path, bytes, is_mounted)?;
+    erase(former);
+    Ok(())
+}
+
+/// Removes a file and what a crash left of its next version, and overwrites their bytes. Blocks.
+pub(crate) fn shred(disk: &dyn Disk, path: &Path) -> std::io::Result<()> {
+    for path in [path, &path.with_added_extension("new")] {
+        let file = open_to_erase(disk, path);
+        match disk.remove(path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => continue,
+            removed => removed?,
+        }
+        disk.sync_dir(parent(path))?;
+        erase(file);
+    }
+    Ok(())
+}
+
+/// `None` for a link: its bytes also belong to another name, such as an operator's backup.
+fn open_to_erase(disk: &dyn Disk, path: &Path) -> Option<Box<dyn File>> {
+    path.symlink_metadata().ok().filter(|it| it.is_file() && it.nlink() == 1)?;
+    disk.open(path, true).ok()
+}
+
+/// Overwrites a file that has lost its name. Best effort: a file system or an SSD may keep the old blocks anyway.
+fn erase(file: Option<Box<dyn File>>) {
+    let Some(file) = file else { return };
+    let zeroes = vec![0; file.len().unwrap_or(0).min(TEXT_MAX_BYTES) as usize];
+    let _ = file.write_at(&[std::io::IoSlice::new(&zeroes)], 0).and_then(|()| file.sync());
 }
 
 fn replace(

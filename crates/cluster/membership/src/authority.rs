@@ -1,4 +1,5 @@
-//! The cluster's certificate authority, at `/authority`: made once, and loaded by whoever issues certificates.
+//! The cluster's certificate authority, at `/authority`: made at the first start, loaded by whoever issues certificates, and replaced by
+//! [`rotate`]. One commit replaces it, because members know each other by their keys (`net/src/roster.rs`). Each machine then renews its certificate.
 //!
 //! The record holds a private key, which makes nodes. So it is sealed under the cluster's keyring, as secrets of access keys are: who reads the
 //! store, or a backup of it, learns nothing. Where it lies in plain, because it is older or there was no keyring, [`seal_anew`] seals it. What is
@@ -6,13 +7,14 @@
 
 use kv::control::{self, ControlKind};
 use kv::{Batch, Key, KvError};
-use net::{Authority, IdentityError};
+use net::{Authority, Fingerprint, IdentityError};
 use serde::{Deserialize, Serialize};
 use tenancy::{Keychain, Sealer};
 use types::{ClusterId, ErrorKind, UnixMillis};
 use zeroize::Zeroizing;
 
 use crate::records::{self, Records};
+use crate::version;
 
 const KIND: ControlKind = control::AUTHORITY;
 
@@ -27,6 +29,18 @@ struct Stored {
     /// The same, sealed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     sealed: Option<String>,
+    /// Absent for the cluster's first authority. Format 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    rotated: Option<RotatedAuthority>,
+}
+
+/// What can be known of a later authority without the keyring.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RotatedAuthority {
+    /// Rises with each rotation, from 1. A machine that remembers a higher one has met restored records.
+    pub generation: u64,
+    /// That of its certificate.
+    pub fingerprint: Fingerprint,
 }
 
 impl Stored {
@@ -34,7 +48,7 @@ impl Stored {
     fn new(at: &Key, created: UnixMillis, pem: Zeroizing<String>, with: Option<&Sealer>) -> Self {
         let sealed = with.map(|sealer| sealer.seal(at, pem.as_bytes()));
         let pem = sealed.is_none().then_some(pem);
-        Self { v: control::FORMAT_VERSION, created_at_ms: created, pem, sealed }
+        Self { v: control::FORMAT_VERSION, created_at_ms: created, pem, sealed, rotated: None }
     }
 
     fn open(&self, at: &Key, keychain: &Keychain) -> Result<Zeroizing<String>, AuthorityError> {
@@ -59,6 +73,11 @@ pub enum AuthorityError {
         "the cluster's authority is sealed under its keyring, which is not on this machine yet: see its log, and try again"
     )]
     Sealed,
+    /// Release 0.4 knows only one authority.
+    #[error(
+        "the authority can be replaced only after `undercroft upgrade finalize`. Nothing was changed"
+    )]
+    NotFinalized,
     /// The store did not answer.
     #[error(transparent)]
     Store(#[from] KvError),
@@ -76,6 +95,7 @@ impl AuthorityError {
         match self {
             Self::Identity(_) => ErrorKind::Internal,
             Self::Sealed => ErrorKind::Unavailable,
+            Self::NotFinalized => ErrorKind::Invalid,
             Self::Store(error) => error.kind(),
         }
     }
@@ -123,6 +143,68 @@ pub async fn ensure(
     .await
 }
 
+/// The recorded authority, if it is not the cluster's first.
+///
+/// # Errors
+/// Those of the store.
+#[runtime::boxed]
+pub async fn rotated(records: &Records) -> Result<Option<RotatedAuthority>, KvError> {
+    let found = records.find::<Stored>(&records::key(KIND)?).await?;
+    Ok(found.and_then(|(stored, _)| stored.rotated))
+}
+
+/// Replaces the authority. Join tokens name the authority, so this voids them all.
+///
+/// # Errors
+/// [`AuthorityError`].
+#[runtime::boxed]
+pub async fn rotate(
+    records: &Records,
+    keychain: &Keychain,
+    cluster: ClusterId,
+) -> Result<RotatedAuthority, AuthorityError> {
+    if version::used(records.kv()).await? < version::WITH_NODE_KEYS {
+        return Err(AuthorityError::NotFinalized);
+    }
+    let recorded = rotated(records).await?.map_or(0, |it| it.generation);
+    rotate_past(records, keychain, cluster, recorded).await
+}
+
+/// Replaces the authority unless its generation is above `generation` already. A machine that remembers that generation
+/// calls this after a restore, which may have brought back an authority that a thief has.
+///
+/// # Errors
+/// [`AuthorityError`].
+#[runtime::boxed]
+pub async fn rotate_past(
+    records: &Records,
+    keychain: &Keychain,
+    cluster: ClusterId,
+    generation: u64,
+) -> Result<RotatedAuthority, AuthorityError> {
+    let at = records::key(KIND)?;
+    ensure(records, keychain, cluster).await?;
+    kv::transact(records.runtime(), || async {
+        let Some((former, revision)) = records.find::<Stored>(&at).await? else { return Ok(None) };
+        if let Some(newer) = former.rotated.filter(|it| it.generation > generation) {
+            return Ok(Some(newer));
+        }
+        let sealer = keychain.sealer().await?.ok_or(AuthorityError::Sealed)?;
+        let next = Authority::from_pem(&cluster.to_string(), &former.open(&at, keychain)?)?;
+        let next = next.successor()?;
+        let fingerprint = next.fingerprint()?;
+        let rotated = Some(RotatedAuthority { generation: generation + 1, fingerprint });
+        let stored =
+            Stored { rotated, ..Stored::new(&at, records.now(), next.to_pem(), Some(&sealer)) };
+        let mut batch = Batch::default();
+        batch.guard(sealer.guard());
+        control::put(&mut batch, at.clone(), Some(revision), &stored)?;
+        let is_stored = records.commit(batch).await?;
+        Ok(rotated.filter(|_| is_stored))
+    })
+    .await
+}
+
 /// Seals the authority with `sealer` if it lies in plain, or under a key of the keyring that is former for it. Gives whether it did.
 ///
 /// # Errors
@@ -141,7 +223,8 @@ pub async fn seal_anew(
         return Ok(false);
     };
     let pem = stored.open(&at, keychain)?;
-    let stored = Stored::new(&at, stored.created_at_ms, pem, Some(sealer));
+    let resealed = Stored::new(&at, stored.created_at_ms, pem, Some(sealer));
+    let stored = Stored { rotated: stored.rotated, ..resealed };
     let mut batch = Batch::default();
     batch.guard(sealer.guard());
     control::put(&mut batch, at, Some(revision), &stored)?;
@@ -227,6 +310,27 @@ mod tests {
         assert!(!seal_anew(records, keychain, &sealer).await.expect("nothing to do"));
         let opened = load(records, keychain, CLUSTER).await.expect("opens").expect("is there");
         assert_eq!(key(&opened), key(&made));
+    }
+
+    #[tokio::test]
+    async fn a_rotation_needs_format_5_and_passes_every_remembered_generation() {
+        let bed = Bed::new().await;
+        let (records, keychain) = (&bed.records, &bed.keychain);
+        assert!(bed.adopt_keyring().await);
+        let first = ensure(records, keychain, CLUSTER).await.expect("made");
+        let early = rotate(records, keychain, CLUSTER).await;
+        assert!(matches!(early, Err(AuthorityError::NotFinalized)));
+        version::finalize(records, version::SPEAKS, &Batch::default()).await.expect("finalized");
+
+        let second = rotate(records, keychain, CLUSTER).await.expect("replaced");
+        let loaded = load(records, keychain, CLUSTER).await.expect("opens").expect("is there");
+        assert_ne!(key(&loaded), key(&first));
+        assert_eq!((second.generation, Ok(second.fingerprint)), (1, loaded.fingerprint()));
+        let restored = rotate_past(records, keychain, CLUSTER, 4).await.expect("replaced");
+        assert_eq!(restored.generation, 5);
+        let repeated = rotate_past(records, keychain, CLUSTER, 4).await.expect("answers");
+        assert_eq!(repeated, restored, "a second machine changes nothing");
+        assert_eq!(rotated(records).await.expect("answers"), Some(restored));
     }
 
     #[tokio::test]

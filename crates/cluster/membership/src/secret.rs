@@ -65,6 +65,8 @@ pub enum SecretReply {
     NoSecret,
     /// The proof does not match the peer's secret.
     WrongSecret,
+    /// The secret is right, but a banned machine has it too.
+    RetiredSecret,
     /// The peer lacks the keyring, or its metadata does not answer; the caller retries.
     Unavailable,
 }
@@ -136,6 +138,11 @@ impl JoinSecret {
     /// Whether the sender of a request for a token has this secret, and means this cluster.
     pub fn verifies_token_request(&self, fingerprint: &[u8; 32], proof: &[u8]) -> bool {
         self.verifies(&token_text(fingerprint), proof)
+    }
+
+    /// The name of this secret in the records of nodes. It is a MAC that serves for nothing else.
+    pub fn tag(&self) -> String {
+        types::hex::encode(&self.sign(&signed_text(&[b"tag"])))
     }
 
     fn sign(&self, text: &[u8]) -> Vec<u8> {

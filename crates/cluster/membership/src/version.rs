@@ -24,6 +24,8 @@ use crate::records::{self, Records};
 pub const SPEAKS: u32 = 5;
 /// The version of a store without the record.
 pub const FIRST: u32 = 1;
+/// From this version on, members know each other by their recorded keys, and the keyring can be split into shares.
+pub const WITH_NODE_KEYS: u32 = 5;
 const RECORDS_BEGINNING: u32 = 3;
 const KIND: ControlKind = control::VERSION;
 

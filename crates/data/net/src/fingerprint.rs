@@ -1,9 +1,11 @@
-//! What a cluster is known by to a host that is no node yet.
+//! The short name of a certificate or a public key.
 
 use std::fmt;
 use std::str::FromStr;
 
-/// SHA-256 of a certificate authority's certificate (DER), written as 64 hexadecimal digits.
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+
+/// SHA-256 of the DER of an authority's certificate or of a node's public key, written as 64 hexadecimal digits.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Fingerprint(pub [u8; 32]);
 
@@ -38,6 +40,18 @@ impl FromStr for Fingerprint {
 
     fn from_str(text: &str) -> Result<Self, InvalidFingerprint> {
         types::hex::decode_array(text).map(Self).ok_or(InvalidFingerprint)
+    }
+}
+
+impl Serialize for Fingerprint {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for Fingerprint {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        String::deserialize(deserializer)?.parse().map_err(de::Error::custom)
     }
 }
 

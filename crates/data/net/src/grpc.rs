@@ -192,17 +192,18 @@ impl GrpcLink {
     }
 }
 
-/// gRPC's codes PERMISSION_DENIED, UNAUTHENTICATED and UNIMPLEMENTED.
+/// gRPC's codes PERMISSION_DENIED, UNAUTHENTICATED, FAILED_PRECONDITION and UNIMPLEMENTED.
 fn status_of(refusal: Refusal) -> HeaderValue {
     HeaderValue::from_static(match refusal {
         Refusal::Banned => "7",
         Refusal::Outdated => "16",
+        Refusal::UnknownKey => "9",
         Refusal::NotServed => "12",
     })
 }
 
 fn refusal_of(status: &HeaderValue) -> LinkError {
-    let all = [Refusal::Banned, Refusal::Outdated, Refusal::NotServed];
+    let all = [Refusal::Banned, Refusal::Outdated, Refusal::UnknownKey, Refusal::NotServed];
     match all.into_iter().find(|refusal| status_of(*refusal) == *status) {
         Some(refusal) => LinkError::Refused(refusal),
         None => cut(format_args!("the gRPC status {status:?}")),
@@ -361,8 +362,7 @@ impl Door {
     ) -> Result<(), LinkError> {
         stream.get_mut().1.set_buffer_limit(Some(TLS_SEND_BYTES));
         let certificates = stream.get_ref().1.peer_certificates();
-        let certificate = certificates.and_then(|chain| chain.first());
-        let caller = certificate.and_then(|it| Caller::new(it, self.serving.roster.clone()));
+        let caller = certificates.and_then(|it| Caller::new(it, self.serving.roster.clone()));
         let caller = caller.ok_or_else(|| cut("the certificate names no node"))?;
         let calls = self.serving.server.limits().calls_per_peer;
         let service = service_fn(|request: Request<hyper::body::Incoming>| {

@@ -1,19 +1,18 @@
-//! Who a node is to the others: the cluster's certificate authority, and the certificates that it issues.
+//! Who a node is to the others: its key, and the certificate that the cluster's [`Authority`](crate::Authority) has issued for it.
 //!
 //! A certificate bears one DNS name, made from the [`NodeId`]. Whoever connects to a node asks for exactly that
 //! name, so a node cannot pass for another one; the name is never looked up anywhere. A node makes its own key, which
 //! never leaves it, and asks for a certificate. Not here: how it proves that it may have one.
+//!
+//! A node shows its certificate, then the authority's, then the links to former authorities, and last the links to its
+//! own former keys (`succession.rs`).
 
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rcgen::{
-    BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName,
-    DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
-};
+use rcgen::{CertificateParams, DistinguishedName, KeyPair};
 use runtime::Clock;
-use rustls::RootCertStore;
 use rustls::crypto::aws_lc_rs;
 use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::pki_types::pem::PemObject;
@@ -24,12 +23,13 @@ use webpki::{EndEntityCert, KeyUsage};
 use zeroize::Zeroizing;
 
 use crate::fingerprint::Fingerprint;
+use crate::succession::{self, key_of};
 use crate::tls::Tls;
 
 /// What stands behind a node's id in its name.
 const DOMAIN: &str = ".node.undercroft";
 /// A certificate is valid from so long before it was issued: clocks of nodes differ.
-const BACKDATED: Duration = Duration::from_secs(3600);
+pub(crate) const BACKDATED: Duration = Duration::from_secs(3600);
 
 /// Why there is no identity.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -54,126 +54,11 @@ pub enum IdentityError {
     Unusable(String),
 }
 
-/// The cluster's certificate authority: who has it decides who is a node.
-pub struct Authority {
-    params: CertificateParams,
-    certificate: String,
-    key: Zeroizing<KeyPair>,
-}
-
-impl Authority {
-    /// Makes the authority of a new cluster.
-    pub fn create(cluster: &str) -> Result<Self, IdentityError> {
-        let key = Zeroizing::new(KeyPair::generate().map_err(issue)?);
-        let params = authority(cluster);
-        let certificate = params.self_signed(&*key).map_err(issue)?.pem();
-        Ok(Self { params, certificate, key })
-    }
-
-    /// Certificate and private key, to be kept as a secret.
-    pub fn to_pem(&self) -> Zeroizing<String> {
-        let key = Zeroizing::new(self.key.serialize_pem());
-        join(&[&self.certificate, &key])
-    }
-
-    /// What [`Authority::to_pem`] gave.
-    pub fn from_pem(cluster: &str, pem: &str) -> Result<Self, IdentityError> {
-        let malformed = |_| IdentityError::Malformed("the authority's private key");
-        let key = private_key(pem)?;
-        let key = Zeroizing::new(KeyPair::try_from(key.secret_der()).map_err(malformed)?);
-        let params = authority(cluster);
-        let ours = params.self_signed(&*key).map_err(issue)?;
-        let stored = certificates(pem)?;
-        let [stored] = stored.as_slice() else {
-            return Err(IdentityError::Malformed("the authority's certificate"));
-        };
-        // Name and public key are all that counts of an authority; two signatures differ.
-        let anchor = |der| webpki::anchor_from_trusted_cert(der).map_err(unusable);
-        if anchor(stored)? != anchor(ours.der())? {
-            return Err(IdentityError::OtherCluster);
-        }
-        // As it was stored, for it is known by its fingerprint.
-        let certificate = certificate_text(pem).ok_or(IdentityError::Malformed("a certificate"))?;
-        Ok(Self { params, certificate, key })
-    }
-
-    /// What hosts know the cluster by before they belong to it.
-    pub fn fingerprint(&self) -> Result<Fingerprint, IdentityError> {
-        let certificates = certificates(&self.certificate)?;
-        let own = certificates.first();
-        let own = own.ok_or(IdentityError::Malformed("the authority's certificate"))?;
-        Ok(Fingerprint::of(own))
-    }
-
-    /// A certificate for `node` with a new key, valid for `lifetime` from `now` on.
-    pub fn issue(
-        &self,
-        node: NodeId,
-        lifetime: Duration,
-        now: UnixMillis,
-    ) -> Result<Identity, IdentityError> {
-        let (key, request) = Identity::request()?;
-        key.complete(&self.sign(&request, node, lifetime, now)?)
-    }
-
-    /// A certificate for the key that made `request` ([`Identity::request`]), valid for `lifetime` from `now` on, with the
-    /// authority's own behind it. Whose it is, `node` says and not the request.
-    pub fn sign(
-        &self,
-        request: &str,
-        node: NodeId,
-        lifetime: Duration,
-        now: UnixMillis,
-    ) -> Result<String, IdentityError> {
-        let request = CertificateSigningRequestParams::from_pem(request);
-        let request = request.map_err(|_| IdentityError::Request)?;
-        let issuer = Issuer::from_params(&self.params, &*self.key);
-        let certificate = node_params(node, lifetime, now)?.signed_by(&request.public_key, &issuer);
-        Ok(certificate.map_err(issue)?.pem() + &self.certificate)
-    }
-}
-
-impl fmt::Debug for Authority {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Authority").field("name", &self.params.distinguished_name).finish()
-    }
-}
-
-/// All but the key follows from the cluster's id. The certificate never ends: what is trusted is the key, and that is
-/// replaced by hand.
-fn authority(cluster: &str) -> CertificateParams {
-    let mut params = CertificateParams::default();
-    params.distinguished_name = DistinguishedName::new();
-    params.distinguished_name.push(DnType::CommonName, format!("undercroft {cluster}"));
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-    params
-}
-
-fn node_params(
-    node: NodeId,
-    lifetime: Duration,
-    now: UnixMillis,
-) -> Result<CertificateParams, IdentityError> {
-    let mut params = CertificateParams::new([name_of(node)]).map_err(issue)?;
-    let now = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_millis(now.0);
-    // A clock without a battery starts in 1970, and no earlier date can be read back.
-    let earliest = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(1);
-    params.not_before = (now - BACKDATED).max(earliest);
-    params.not_after = now + lifetime;
-    params.distinguished_name = DistinguishedName::new();
-    params.distinguished_name.push(DnType::CommonName, name_of(node));
-    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    params.extended_key_usages =
-        vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-    Ok(params)
-}
-
 /// A private key whose certificate is still to come.
 pub struct PendingKey(Zeroizing<String>);
 
 impl PendingKey {
-    /// With what [`Authority::sign`] gave for its request.
+    /// With what [`crate::Authority::sign`] gave for its request.
     pub fn complete(self, certificates: &str) -> Result<Identity, IdentityError> {
         // The key comes first, so that it counts and none that came with the certificates.
         Identity::from_pem(&join(&[&self.0, certificates]))
@@ -238,11 +123,13 @@ impl Validity {
 pub struct Identity {
     node: NodeId,
     validity: Validity,
+    key: Fingerprint,
+    issuer: Fingerprint,
     pem: Zeroizing<String>,
 }
 
 impl Identity {
-    /// Makes a private key, and the request for its certificate that [`Authority::sign`] answers.
+    /// Makes a private key, and the request for its certificate that [`crate::Authority::sign`] answers.
     pub fn request() -> Result<(PendingKey, String), IdentityError> {
         let key = Zeroizing::new(KeyPair::generate().map_err(issue)?);
         let mut params = CertificateParams::default();
@@ -261,6 +148,16 @@ impl Identity {
         self.validity
     }
 
+    /// The fingerprint of its public key, by which the cluster knows the node.
+    pub fn key(&self) -> Fingerprint {
+        self.key
+    }
+
+    /// The fingerprint of the authority that has issued the certificate.
+    pub fn issuer(&self) -> Fingerprint {
+        self.issuer
+    }
+
     /// Certificates and private key, to be kept as a secret.
     pub fn to_pem(&self) -> Zeroizing<String> {
         self.pem.clone()
@@ -269,13 +166,15 @@ impl Identity {
     /// What [`Identity::to_pem`] gave.
     pub fn from_pem(pem: &str) -> Result<Self, IdentityError> {
         let certificates = certificates(pem)?;
-        let [own, authority] = certificates.as_slice() else {
+        let [own, authority, ..] = certificates.as_slice() else {
             return Err(IdentityError::Malformed("a node's and its authority's certificate"));
         };
         let node = node_of(own).ok_or(IdentityError::Malformed("the node's name"))?;
         let validity = Validity::of(own)?;
         check_issuer(own, authority, validity)?;
-        let identity = Self { node, validity, pem: Zeroizing::new(pem.to_owned()) };
+        let key = key_of(own).ok_or(IdentityError::Malformed("the node's key"))?;
+        let issuer = Fingerprint::of(authority);
+        let identity = Self { node, validity, key, issuer, pem: Zeroizing::new(pem.to_owned()) };
         identity.certified_key()?;
         Ok(identity)
     }
@@ -295,13 +194,21 @@ impl Identity {
         Ok(certified)
     }
 
-    /// Whom this node believes.
-    pub(crate) fn roots(&self) -> Result<RootCertStore, IdentityError> {
-        let authority = certificates(&self.pem)?.pop();
-        let authority = authority.ok_or(IdentityError::Malformed("the authority's certificate"))?;
-        let mut roots = RootCertStore::empty();
-        roots.add(authority).map_err(unusable)?;
-        Ok(roots)
+    /// The certificate of the authority that this node believes.
+    pub(crate) fn authority(&self) -> Result<CertificateDer<'static>, IdentityError> {
+        let authority = certificates(&self.pem)?.into_iter().nth(1);
+        authority.ok_or(IdentityError::Malformed("the authority's certificate"))
+    }
+
+    pub(crate) fn key_pair(&self) -> Result<Zeroizing<KeyPair>, IdentityError> {
+        key_pair(&self.pem)
+    }
+
+    /// The links to its former keys, as PEM, the newest first.
+    pub(crate) fn key_links(&self) -> Result<Vec<&str>, IdentityError> {
+        let chain = certificates(&self.pem)?;
+        let others = chain.len() - succession::key_links(&chain).len();
+        Ok(certificate_texts(&self.pem).skip(others).collect())
     }
 }
 
@@ -312,7 +219,7 @@ impl fmt::Debug for Identity {
 }
 
 /// The name that a node's certificate bears.
-fn name_of(node: NodeId) -> String {
+pub(crate) fn name_of(node: NodeId) -> String {
     format!("{node}{DOMAIN}")
 }
 
@@ -330,7 +237,7 @@ pub(crate) fn node_of(certificate: &CertificateDer<'_>) -> Option<NodeId> {
 }
 
 /// Refuses `own` unless `authority` has issued it.
-fn check_issuer(
+pub(crate) fn check_issuer(
     own: &CertificateDer<'_>,
     authority: &CertificateDer<'_>,
     validity: Validity,
@@ -344,17 +251,27 @@ fn check_issuer(
     path.map(drop).map_err(unusable)
 }
 
-fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, IdentityError> {
+pub(crate) fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, IdentityError> {
     let parsed: Result<_, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
     parsed.map_err(|_| IdentityError::Malformed("a certificate"))
 }
 
-/// The first certificate of `pem` and nothing else: it is shown to others, and a key stands beside it.
-fn certificate_text(pem: &str) -> Option<String> {
+/// The certificates of `pem` and nothing else, without line ends behind them: they are shown to others, and a key stands
+/// beside them.
+pub(crate) fn certificate_texts(pem: &str) -> impl Iterator<Item = &str> {
     const END: &str = "-----END CERTIFICATE-----";
-    let (_, from) = pem.split_at(pem.find("-----BEGIN CERTIFICATE-----")?);
-    let (certificate, _) = from.split_at(from.find(END)? + END.len());
-    Some(format!("{certificate}\n"))
+    let whole = pem.split_inclusive(END).filter(|part| part.ends_with(END));
+    whole.filter_map(|part| part.get(part.find("-----BEGIN CERTIFICATE-----")?..))
+}
+
+/// The text of a file with these certificates.
+pub(crate) fn chain_text<'a>(certificates: impl IntoIterator<Item = &'a str>) -> String {
+    certificates.into_iter().map(|text| format!("{}\n", text.trim_end())).collect()
+}
+
+pub(crate) fn key_pair(pem: &str) -> Result<Zeroizing<KeyPair>, IdentityError> {
+    let key = KeyPair::try_from(private_key(pem)?.secret_der());
+    key.map(Zeroizing::new).map_err(|_| IdentityError::Malformed("a private key"))
 }
 
 fn private_key(pem: &str) -> Result<Zeroizing<PrivateKeyDer<'static>>, IdentityError> {
@@ -364,101 +281,16 @@ fn private_key(pem: &str) -> Result<Zeroizing<PrivateKeyDer<'static>>, IdentityE
 }
 
 /// With room for all, so that no piece of a key is left behind where the text has grown.
-fn join(parts: &[&str]) -> Zeroizing<String> {
+pub(crate) fn join(parts: &[&str]) -> Zeroizing<String> {
     let mut all = Zeroizing::new(String::with_capacity(parts.iter().map(|p| p.len()).sum()));
     parts.iter().for_each(|part| all.push_str(part));
     all
 }
 
-fn issue(error: rcgen::Error) -> IdentityError {
+pub(crate) fn issue(error: rcgen::Error) -> IdentityError {
     IdentityError::Issue(error.to_string())
 }
 
 pub(crate) fn unusable(error: impl fmt::Display) -> IdentityError {
     IdentityError::Unusable(error.to_string())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const DAY: Duration = Duration::from_secs(86_400);
-    const NOW: UnixMillis = UnixMillis(1_767_225_600_000);
-
-    #[test]
-    fn what_is_stored_comes_back() {
-        let authority = Authority::create("c1").expect("made");
-        let stored = authority.to_pem();
-        let loaded = Authority::from_pem("c1", &stored).expect("loaded");
-        let other = Authority::from_pem("c2", &stored).expect_err("refused");
-        assert_eq!(other, IdentityError::OtherCluster);
-        let identity = loaded.issue(NodeId::new(0x1f), DAY, NOW).expect("issued");
-        let read = Identity::from_pem(&identity.to_pem()).expect("read");
-        assert_eq!(read.node(), NodeId::new(0x1f));
-        assert!(read.tls(Arc::new(runtime::SimClock::default())).is_ok());
-        assert_eq!(loaded.fingerprint(), authority.fingerprint());
-        let again = Authority::from_pem("c1", &loaded.to_pem()).expect("loaded");
-        assert_eq!(again.fingerprint(), authority.fingerprint());
-        let (certificate, key) = stored.split_at(authority.certificate.len());
-        let turned = format!("{key}{certificate}");
-        let turned = Authority::from_pem("c1", &turned).expect("loaded");
-        assert_eq!(turned.certificate, authority.certificate, "and no key with it");
-        for pem in ["", "-----BEGIN CERTIFICATE-----", authority.to_pem().as_str()] {
-            assert!(matches!(Identity::from_pem(pem), Err(IdentityError::Malformed(_))), "{pem}");
-        }
-    }
-
-    #[test]
-    fn a_clock_that_starts_in_1970_makes_a_usable_certificate() {
-        let authority = Authority::create("c1").expect("made");
-        let now = UnixMillis(30_000);
-        let identity = authority.issue(NodeId::new(7), DAY, now).expect("issued");
-        assert!(identity.validity().contains(now));
-    }
-
-    #[test]
-    fn a_certificate_names_one_node() {
-        let authority = Authority::create("c1").expect("made");
-        let identity = authority.issue(NodeId::new(7), DAY, NOW).expect("issued");
-        let chain = certificates(&identity.to_pem()).expect("certificates");
-        let nodes: Vec<_> = chain.iter().map(node_of).collect();
-        assert_eq!(nodes, [Some(NodeId::new(7)), None], "an authority is no node");
-    }
-
-    #[test]
-    fn a_key_gets_the_certificate_that_was_made_for_it() {
-        let authority = Authority::create("c1").expect("made");
-        let (key, request) = Identity::request().expect("made");
-        assert!(!request.contains("PRIVATE"));
-        let node = NodeId::new(7);
-        let signed = authority.sign(&request, node, DAY, NOW).expect("signed");
-        assert!(!signed.contains("PRIVATE"));
-        let identity = key.complete(&signed).expect("whole");
-        assert_eq!(identity.node(), node);
-        assert_eq!(identity.validity().renew_at(), UnixMillis(NOW.0 + 16 * 3600 * 1000));
-
-        let (other, _) = Identity::request().expect("made");
-        assert!(matches!(other.complete(&signed), Err(IdentityError::Unusable(_))));
-        let (key, request) = Identity::request().expect("made");
-        let elsewhere = Authority::create("c1").expect("made");
-        let signed = authority.sign(&request, node, DAY, NOW).expect("signed");
-        let own = signed.split_inclusive("-----END CERTIFICATE-----\n").next().expect("one");
-        let mixed = own.to_owned() + &elsewhere.certificate;
-        assert!(matches!(key.complete(&mixed), Err(IdentityError::Unusable(_))));
-        let tampered = request.replacen("MI", "MJ", 1);
-        for wrong in ["", &signed, &tampered] {
-            assert_eq!(authority.sign(wrong, node, DAY, NOW), Err(IdentityError::Request));
-        }
-    }
-
-    #[test]
-    fn debug_shows_no_key() {
-        let authority = Authority::create("c1").expect("made");
-        let identity = authority.issue(NodeId::new(7), DAY, NOW).expect("issued");
-        let tls = identity.tls(Arc::new(runtime::SimClock::default())).expect("usable");
-        assert_eq!(format!("{identity:?}"), "Identity { node: NodeId(0000000000000007), .. }");
-        assert_eq!(format!("{tls:?}"), "Tls { node: NodeId(0000000000000007), .. }");
-        assert!(!format!("{authority:?}").contains("PRIVATE"));
-        assert_eq!(format!("{:?}", Identity::request().expect("made").0), "PendingKey");
-    }
 }

@@ -9,6 +9,7 @@
 //! to which drive. Engines see [`ShardTransport`] and never a drive's store; what they need of its vocabulary is re-exported here.
 
 mod address;
+mod authority;
 mod bundle;
 mod carrier;
 pub mod conformance;
@@ -30,6 +31,7 @@ mod serve;
 mod service;
 mod shard_server;
 mod silence;
+mod succession;
 mod tls;
 mod wire;
 
@@ -40,17 +42,18 @@ use rustls::pki_types::ServerName;
 use types::NodeId;
 
 pub use address::{InvalidAddress, NodeAddress, Transport};
+pub use authority::Authority;
 pub use carrier::{ShardTransport, ShardWriter};
 pub use fingerprint::{Fingerprint, InvalidFingerprint};
 pub use gossip::{Facts, Gossip, Membership, NodeStatus, PeerReach, TooManyFacts};
-pub use identity::{Authority, Identity, IdentityError, PendingKey, Validity};
+pub use identity::{Identity, IdentityError, PendingKey, Validity};
 pub use limits::{Deadlines, ServeLimits};
 pub use link::{Call, Link, LinkError, Message, Refusal};
 pub use listen::Listener;
 pub use local::LocalTransport;
 pub use pieces::Pieces;
 pub use remote::RemoteTransport;
-pub use roster::Members;
+pub use roster::{KeyRule, Members};
 pub use routes::{RouteTable, Routes};
 pub use serve::{Admits, Answer, Join, Server};
 pub use service::Service;
@@ -70,7 +73,11 @@ pub fn link(
     tls: &Tls,
     clock: Arc<dyn Clock>,
 ) -> Result<Arc<dyn Link>, IdentityError> {
-    let (name, config) = (identity::server_name(node)?, (*tls.client).clone());
+    let name = identity::server_name(node)?;
+    let config = match service {
+        Service::KeyNotices => (*tls.notifying).clone(),
+        _ => (*tls.client).clone(),
+    };
     Ok(match address.transport {
         Transport::Grpc => {
             Arc::new(grpc::GrpcLink::new(address, name, service.name(), config, clock)?)

@@ -93,6 +93,9 @@ pub enum Refusal {
     /// The caller's certificate is outside its dates, and is not the newest one of a known member.
     #[error("the caller's certificate has expired, and is not the newest one of a known member")]
     Outdated,
+    /// The node has no record of the caller's key.
+    #[error("the caller's key is not the recorded one of a member")]
+    UnknownKey,
     /// Nobody answers for the service that was asked for.
     #[error("it does not offer this service")]
     NotServed,

@@ -12,10 +12,10 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use types::NodeId;
 
-use crate::identity::Authority;
+use crate::authority::Authority;
 use crate::limits::{ADMISSION_EVERY, ServeLimits};
 use crate::link::Refusal;
-use crate::roster::{Caller, Roster};
+use crate::roster::{Caller, Occasion, Roster};
 use crate::serve::{Answerer, Join, Server};
 use crate::service::Service;
 use crate::tls::Tls;
@@ -132,7 +132,7 @@ impl Serving {
 
     /// Who answers a call of `caller`.
     pub(crate) fn answerer(&self, caller: &Caller, service: Service) -> Result<Answerer, Refusal> {
-        self.admit(caller)?;
+        self.admit(caller, Occasion::NewCall)?;
         self.server.answerer(caller.node(), service)
     }
 
@@ -140,18 +140,18 @@ impl Serving {
     pub(crate) async fn refused(&self, caller: &Caller) -> Refusal {
         loop {
             self.clock.sleep(ADMISSION_EVERY).await;
-            if let Err(refusal) = self.admit(caller) {
+            if let Err(refusal) = self.admit(caller, Occasion::OpenConnection) {
                 return refusal;
             }
         }
     }
 
     /// A ban comes first: a removed node must hear that, and not that its certificate is old.
-    fn admit(&self, caller: &Caller) -> Result<(), Refusal> {
+    fn admit(&self, caller: &Caller, occasion: Occasion) -> Result<(), Refusal> {
         if !self.server.admits(caller.node()) {
             return Err(Refusal::Banned);
         }
-        caller.check().map_err(|_| Refusal::Outdated)
+        caller.check(occasion)
     }
 }
 

@@ -44,6 +44,7 @@ const BANNED: VarInt = VarInt::from_u32(1);
 const NOT_SERVED: VarInt = VarInt::from_u32(2);
 const CLOSING: VarInt = VarInt::from_u32(3);
 const OUTDATED: VarInt = VarInt::from_u32(4);
+const UNKNOWN_KEY: VarInt = VarInt::from_u32(5);
 /// Why either side closes a connection on which nothing arrives.
 const SILENT: VarInt = VarInt::from_u32(5);
 
@@ -208,6 +209,7 @@ fn ended(code: VarInt) -> LinkError {
     match code {
         BANNED => LinkError::Refused(Refusal::Banned),
         OUTDATED => LinkError::Refused(Refusal::Outdated),
+        UNKNOWN_KEY => LinkError::Refused(Refusal::UnknownKey),
         NOT_SERVED => LinkError::Refused(Refusal::NotServed),
         CLOSING => unreached("the node is about to end"),
         _ => cut("the other side has ended the call"),
@@ -327,6 +329,7 @@ async fn serve(
             Ok(answerer) => _ = calls.spawn(answer(streams, answerer)),
             Err(Refusal::Banned) => refuse(streams, BANNED),
             Err(Refusal::Outdated) => refuse(streams, OUTDATED),
+            Err(Refusal::UnknownKey) => refuse(streams, UNKNOWN_KEY),
             Err(Refusal::NotServed) => refuse(streams, NOT_SERVED),
         }
     }
@@ -365,7 +368,7 @@ fn refuse((mut outgoing, mut incoming): (SendStream, RecvStream), code: VarInt) 
 fn caller(connection: &Connection, serving: &Serving) -> Option<Caller> {
     let identity = connection.peer_identity()?;
     let chain = identity.downcast::<Vec<CertificateDer<'static>>>().ok()?;
-    Caller::new(chain.first()?, serving.roster.clone())
+    Caller::new(&chain, serving.roster.clone())
 }
 
 fn service(connection: &Connection) -> Option<Service> {

@@ -15,14 +15,26 @@ pub enum Service {
     Gossip,
     /// The newest restore of the metadata that each node knows.
     Restores,
+    /// The keyring, and the shares that open it.
+    Keys,
+    /// Tells a node that its key is not the recorded one. The caller does not verify the node, and must send no secret.
+    KeyNotices,
 }
 
 /// What hosts that are no node yet call for, and nothing else.
 pub(crate) const JOIN: &str = "undercroft.Join";
 
 impl Service {
-    const ALL: [Self; 6] =
-        [Self::Shards, Self::Replicas, Self::Records, Self::Cluster, Self::Gossip, Self::Restores];
+    const ALL: [Self; 8] = [
+        Self::Shards,
+        Self::Replicas,
+        Self::Records,
+        Self::Cluster,
+        Self::Gossip,
+        Self::Restores,
+        Self::Keys,
+        Self::KeyNotices,
+    ];
 
     /// As gRPC and ALPN name it.
     pub(crate) const fn name(self) -> &'static str {
@@ -33,6 +45,8 @@ impl Service {
             Self::Cluster => "undercroft.Cluster",
             Self::Gossip => "undercroft.Gossip",
             Self::Restores => "undercroft.Restores",
+            Self::Keys => "undercroft.Keys",
+            Self::KeyNotices => "undercroft.KeyNotices",
         }
     }
 

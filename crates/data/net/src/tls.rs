@@ -3,8 +3,9 @@
 //! Nodes show each other their certificates. A host that joins has none: it asks for a name that is no node's, and is led
 //! to where joining is all that there is. It knows the authority by its fingerprint alone.
 //!
-//! Between nodes the library verifies all but the dates, and the [`Roster`] judges those.
+//! Between nodes the library verifies that a peer has the key of its certificate, and the [`Roster`] judges the rest.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,12 +14,12 @@ use parking_lot::RwLock;
 use runtime::Clock;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{
-    ResolvesClientCert, Resumption, WebPkiServerVerifier, verify_server_cert_signed_by_trust_anchor,
+    ResolvesClientCert, Resumption, verify_server_cert_signed_by_trust_anchor, verify_server_name,
 };
 use rustls::crypto::{CryptoProvider, aws_lc_rs, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert, WebPkiClientVerifier};
+use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls::time_provider::TimeProvider;
 use rustls::version::TLS13;
@@ -26,6 +27,7 @@ use rustls::{
     CertificateError, CipherSuite, ClientConfig, ConfigBuilder, DigitallySignedStruct,
     DistinguishedName, Error, RootCertStore, ServerConfig, SignatureScheme, WantsVerifier,
 };
+use tokio::sync::watch;
 use types::NodeId;
 
 use crate::fingerprint::Fingerprint;
@@ -40,60 +42,71 @@ pub(crate) const JOIN_NAME: &str = "join.undercroft";
 #[derive(Clone)]
 pub struct Tls {
     node: NodeId,
-    roots: Arc<RootCertStore>,
     own: Arc<Own>,
     validity: Arc<RwLock<Validity>>,
     pub(crate) roster: Arc<Roster>,
     pub(crate) server: Arc<ServerConfig>,
     pub(crate) client: Arc<ClientConfig>,
+    /// For [`crate::Service::KeyNotices`]: shows this node's certificate to any server.
+    pub(crate) notifying: Arc<ClientConfig>,
     /// For hosts that join, who show no certificate.
     pub(crate) joining: Arc<ServerConfig>,
 }
 
 impl Tls {
     pub(crate) fn new(identity: &Identity, clock: Arc<dyn Clock>) -> Result<Self, IdentityError> {
-        let roots = Arc::new(identity.roots()?);
         let own = Arc::new(Own(RwLock::new(Arc::new(identity.certified_key()?))));
         let provider = provider();
-        let roster = Arc::new(Roster::new(clock.clone(), identity.validity()));
+        let roster = Roster::new(clock.clone(), identity.validity(), identity.authority()?);
+        let roster = Arc::new(roster);
         let time = Arc::new(ByClock(clock));
-        let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());
-        let verifier = Arc::new(CallingNode(verifier.build().map_err(unusable)?));
+        let verifier = Arc::new(PeerNode { roster: roster.clone(), provider: provider.clone() });
         let builder = || {
             let builder = ServerConfig::builder_with_details(provider.clone(), time.clone());
             builder.with_protocol_versions(&[&TLS13]).map_err(unusable)
         };
-        let server = builder()?.with_client_cert_verifier(verifier);
+        let server = builder()?.with_client_cert_verifier(verifier.clone());
         let mut server = unresumed(server.with_cert_resolver(own.clone()));
         // A node of version 0.3 asks for AES-256 first.
         server.ignore_client_order = true;
         let joining = builder()?.with_no_client_auth();
         let joining = unresumed(joining.with_cert_resolver(own.clone()));
-        let library = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider.clone());
-        let library = library.build().map_err(unusable)?;
-        let verifier = Arc::new(CalledNode { library, roster: roster.clone() });
-        let client =
-            client(&provider, time)?.dangerous().with_custom_certificate_verifier(verifier);
-        let mut client = client.with_client_cert_resolver(own.clone());
-        client.resumption = Resumption::disabled();
-        let (server, client, joining) = (Arc::new(server), Arc::new(client), Arc::new(joining));
-        let validity = Arc::new(RwLock::new(identity.validity()));
-        Ok(Self { node: identity.node(), roots, own, validity, roster, server, client, joining })
+        let calling = |verifier: Arc<dyn ServerCertVerifier>| {
+            let builder = client(&provider, time.clone())?.dangerous();
+            let builder = builder.with_custom_certificate_verifier(verifier);
+            let mut config = builder.with_client_cert_resolver(own.clone());
+            config.resumption = Resumption::disabled();
+            Ok::<_, IdentityError>(Arc::new(config))
+        };
+        Ok(Self {
+            node: identity.node(),
+            validity: Arc::new(RwLock::new(identity.validity())),
+            roster,
+            server: Arc::new(server),
+            client: calling(verifier)?,
+            notifying: calling(Arc::new(AnyNode { authority: None, provider: provider.clone() }))?,
+            joining: Arc::new(joining),
+            own,
+        })
     }
 
     /// Shows the certificate of `identity` from the next connection on, for all clones; those that live go on. It must be
-    /// the same node's, by the same authority.
+    /// the same node's. Its authority replaces the former one.
     pub fn renew(&self, identity: &Identity) -> Result<(), IdentityError> {
         if identity.node() != self.node {
             return Err(IdentityError::OtherNode(identity.node()));
         }
-        if identity.roots()?.roots != self.roots.roots {
-            return Err(IdentityError::OtherCluster);
-        }
         let renewed = Arc::new(identity.certified_key()?);
+        self.roster.set_authority(identity.authority()?);
         *self.own.0.write() = renewed;
         *self.validity.write() = identity.validity();
         Ok(())
+    }
+
+    /// The members at whose address a server has shown another key than the recorded one, each with that key. The value
+    /// changes with each such handshake. The server has not proved that it has the key.
+    pub fn wrong_keys(&self) -> watch::Receiver<BTreeMap<NodeId, Fingerprint>> {
+        self.roster.wrong_keys.subscribe()
     }
 
     /// The dates of the certificate that this node shows.
@@ -101,7 +114,7 @@ impl Tls {
         *self.validity.read()
     }
 
-    /// From now on the newest certificates of these nodes count outside their dates too, for all clones.
+    /// Judges peers by these members from now on, for all clones.
     pub fn set_members(&self, members: Members) {
         self.roster.replace(members);
     }
@@ -170,23 +183,45 @@ impl ResolvesClientCert for Own {
     }
 }
 
-/// Verifies a node that calls, but for the dates: the listener judges those, so that the caller learns why it is refused.
-#[derive(Debug)]
-struct CallingNode(Arc<dyn ClientCertVerifier>);
+/// Verifies another node, in both directions.
+struct PeerNode {
+    roster: Arc<Roster>,
+    provider: Arc<CryptoProvider>,
+}
 
-impl ClientCertVerifier for CallingNode {
+impl PeerNode {
+    fn examine(
+        &self,
+        own: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+    ) -> Result<PeerCertificate, CertificateError> {
+        let chain: Vec<_> = [own].into_iter().chain(others).cloned().collect();
+        self.roster.examine(&chain).ok_or(CertificateError::BadEncoding)
+    }
+}
+
+impl fmt::Debug for PeerNode {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("PeerNode")
+    }
+}
+
+impl ClientCertVerifier for PeerNode {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.0.root_hint_subjects()
+        &[]
     }
 
+    /// Refuses only strangers. The listener judges each call of the others, so that they learn why they are refused.
     fn verify_client_cert(
         &self,
         own: &CertificateDer<'_>,
         others: &[CertificateDer<'_>],
         _: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let peer = PeerCertificate::parse(own).ok_or(CertificateError::BadEncoding)?;
-        self.0.verify_client_cert(own, others, peer.validity.valid_time())
+        match self.roster.has_heard_of(&self.examine(own, others)?) {
+            true => Ok(ClientCertVerified::assertion()),
+            false => Err(CertificateError::UnknownIssuer.into()),
+        }
     }
 
     fn verify_tls12_signature(
@@ -195,7 +230,8 @@ impl ClientCertVerifier for CallingNode {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.0.verify_tls12_signature(message, certificate, signature)
+        let algorithms = &self.provider.signature_verification_algorithms;
+        verify_tls12_signature(message, certificate, signature, algorithms)
     }
 
     fn verify_tls13_signature(
@@ -204,40 +240,31 @@ impl ClientCertVerifier for CallingNode {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.0.verify_tls13_signature(message, certificate, signature)
+        let algorithms = &self.provider.signature_verification_algorithms;
+        verify_tls13_signature(message, certificate, signature, algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_verify_schemes()
+        self.provider.signature_verification_algorithms.supported_schemes()
     }
 }
 
-/// Verifies a node that is called.
-struct CalledNode {
-    library: Arc<WebPkiServerVerifier>,
-    roster: Arc<Roster>,
-}
-
-impl fmt::Debug for CalledNode {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("CalledNode")
-    }
-}
-
-impl ServerCertVerifier for CalledNode {
+impl ServerCertVerifier for PeerNode {
     fn verify_server_cert(
         &self,
         own: &CertificateDer<'_>,
         others: &[CertificateDer<'_>],
         name: &ServerName<'_>,
-        ocsp: &[u8],
+        _: &[u8],
         _: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let peer = PeerCertificate::parse(own).ok_or(CertificateError::BadEncoding)?;
-        let at = peer.validity.valid_time();
-        let verified = self.library.verify_server_cert(own, others, name, ocsp, at)?;
-        self.roster.judge(peer).map_err(|outdated| Error::General(outdated.to_string()))?;
-        Ok(verified)
+        verify_server_name(&ParsedCertificate::try_from(own)?, name)?;
+        let peer = self.examine(own, others)?;
+        let key = self.roster.judge_called_key(&peer);
+        key.map_err(|unknown| Error::General(unknown.to_string()))?;
+        let dates = self.roster.judge_dates(&peer);
+        dates.map_err(|outdated| Error::General(outdated.to_string()))?;
+        Ok(ServerCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -246,7 +273,8 @@ impl ServerCertVerifier for CalledNode {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.library.verify_tls12_signature(message, certificate, signature)
+        let algorithms = &self.provider.signature_verification_algorithms;
+        verify_tls12_signature(message, certificate, signature, algorithms)
     }
 
     fn verify_tls13_signature(
@@ -255,11 +283,12 @@ impl ServerCertVerifier for CalledNode {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.library.verify_tls13_signature(message, certificate, signature)
+        let algorithms = &self.provider.signature_verification_algorithms;
+        verify_tls13_signature(message, certificate, signature, algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.library.supported_verify_schemes()
+        self.provider.signature_verification_algorithms.supported_schemes()
     }
 }
 

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use net::{
-    Admits, Answer, Authority, Call, Fingerprint, Identity, Join, Link, LinkError, Listener,
-    Members, Message, NodeAddress, Refusal, ServeLimits, Server, Service, Tls, Transport,
+    Admits, Answer, Authority, Call, Fingerprint, Identity, Join, KeyRule, Link, LinkError,
+    Listener, Members, Message, NodeAddress, Refusal, ServeLimits, Server, Service, Tls, Transport,
 };
 use runtime::{Clock, RealClock, SimClock};
 use tokio::sync::Notify;
@@ -244,7 +244,8 @@ async fn a_host_joins_by_the_fingerprint(transport: Transport) {
 
 /// What a node knows whose only peer has the certificate of `tls`.
 fn only_member(node: NodeId, tls: &Tls, are_current: bool) -> Members {
-    Members { certificate_ends: [(node, Some(tls.validity().ends))].into(), are_current }
+    let certificate_ends = [(node, Some(tls.validity().ends))].into();
+    Members { certificate_ends, are_current, ..Members::default() }
 }
 
 async fn only_the_newest_certificate_counts_outside_its_dates(transport: Transport) {
@@ -294,14 +295,133 @@ async fn a_certificate_is_renewed_beneath_connections(transport: Transport) {
     assert!(expired.to_string().contains("expired"), "{expired}");
     let renewed = |node| identity(&pair.authority, node, &pair.time);
     assert!(pair.node.renew(&renewed(CALLER)).is_err(), "another node's");
-    let elsewhere = Authority::create("c1").expect("made");
-    assert!(pair.node.renew(&identity(&elsewhere, NODE, &pair.time)).is_err(), "another cluster's");
     pair.node.renew(&renewed(NODE)).expect("renewed");
     let expired = ask(&*pair.link(&to, Service::Records), "a").await.expect_err("the caller's");
     assert!(expired.to_string().contains("xpired"), "{expired}");
     pair.caller.renew(&renewed(CALLER)).expect("renewed");
     assert_eq!(ask(&*pair.link(&to, Service::Records), "a").await.as_deref(), answer);
     assert_eq!(ask(&*standing, "a").await.as_deref(), answer);
+}
+
+/// What a node knows whose only peer has recorded the key of `identity`.
+fn recorded(identity: &Identity, key_rule: KeyRule) -> Members {
+    Members {
+        certificate_ends: [(identity.node(), None)].into(),
+        keys: [(identity.node(), identity.key())].into(),
+        key_rule,
+        are_current: true,
+    }
+}
+
+impl Pair {
+    /// Whether the node answers a new connection of `caller`, which knows the node by its `key`.
+    async fn admits(&self, to: &NodeAddress, key: &Identity, caller: &Identity) -> bool {
+        let tls = caller.tls(self.time.clone()).expect("usable");
+        tls.set_members(recorded(key, KeyRule::Exclusive));
+        let link = net::link(to.clone(), NODE, Service::Records, &tls, clock()).expect("a link");
+        ask(&*link, "a").await.is_ok()
+    }
+}
+
+async fn a_member_is_known_by_its_key_and_not_by_the_authority(transport: Transport) {
+    let pair = Pair::new(transport);
+    let now = pair.time.now();
+    let own = identity(&pair.authority, NODE, &pair.time);
+    pair.node.renew(&own).expect("renewed");
+    let server = server(everybody()).with(Service::Records, Arc::new(Echo("records")));
+    let listener = pair.serve(server).await;
+    let to = pair.address(&listener);
+    let member = identity(&pair.authority, CALLER, &pair.time);
+    let successor = pair.authority.replace_key(&member, DAY, now).expect("issued");
+    let forged = identity(&pair.authority, CALLER, &pair.time);
+    let unrecorded = identity(&pair.authority, NodeId::new(9), &pair.time);
+    for (rule, expected) in [
+        (KeyRule::Advisory, [true, true, true, true]),
+        (KeyRule::Binding, [true, true, false, true]),
+        (KeyRule::Exclusive, [true, true, false, false]),
+    ] {
+        pair.node.set_members(recorded(&member, rule));
+        let callers = [&member, &successor, &forged, &unrecorded];
+        for (number, (caller, expected)) in callers.into_iter().zip(expected).enumerate() {
+            assert_eq!(pair.admits(&to, &own, caller).await, expected, "{rule:?}, caller {number}");
+        }
+    }
+
+    pair.node.set_members(recorded(&successor, KeyRule::Binding));
+    let sibling = pair.authority.replace_key(&member, DAY, now).expect("issued");
+    assert!(pair.admits(&to, &own, &successor).await);
+    assert!(!pair.admits(&to, &own, &member).await, "the replaced key");
+    assert!(!pair.admits(&to, &own, &sibling).await, "a key that the replaced one has signed");
+}
+
+async fn a_replaced_authority_admits_nobody(transport: Transport) {
+    let pair = Pair::new(transport);
+    let now = pair.time.now();
+    let own = identity(&pair.authority, NODE, &pair.time);
+    pair.node.renew(&own).expect("renewed");
+    let server = server(everybody()).with(Service::Records, Arc::new(Echo("records")));
+    let listener = pair.serve(server).await;
+    let to = pair.address(&listener);
+    let member = identity(&pair.authority, CALLER, &pair.time);
+    pair.node.set_members(recorded(&member, KeyRule::Binding));
+    let mut newest = pair.authority.successor().expect("made");
+    for _ in 0..4 {
+        newest = newest.successor().expect("made");
+    }
+    let newcomer = identity(&newest, NodeId::new(8), &pair.time);
+    assert!(pair.admits(&to, &own, &newcomer).await, "the node has missed five rotations");
+
+    pair.node.renew(&newest.renew(&own, DAY, now).expect("issued")).expect("renewed");
+    assert!(pair.admits(&to, &own, &newcomer).await);
+    assert!(pair.admits(&to, &own, &member).await, "the member has missed the rotations");
+    let thiefs = pair.authority.successor().expect("made");
+    for stolen in [&pair.authority, &thiefs] {
+        let forged = identity(stolen, NodeId::new(9), &pair.time);
+        assert!(!pair.admits(&to, &own, &forged).await);
+    }
+}
+
+async fn a_replaced_key_ends_no_call_and_begins_none(transport: Transport) {
+    let pair = Pair::new(transport);
+    let member = identity(&pair.authority, CALLER, &pair.time);
+    pair.caller.renew(&member).expect("renewed");
+    pair.node.set_members(recorded(&member, KeyRule::Exclusive));
+    let slow = Arc::new(Slow::default());
+    let time = Arc::new(SimClock::default());
+    let server = server(everybody()).with(Service::Shards, slow.clone());
+    let listener = pair.serve_by(time.clone(), server).await;
+    let link = pair.link(&pair.address(&listener), Service::Shards);
+    let mut transfer = begin(&*link, "").await.expect("begun");
+    slow.begun.notified().await;
+
+    let successor = pair.authority.replace_key(&member, DAY, pair.time.now()).expect("issued");
+    pair.node.set_members(recorded(&successor, KeyRule::Exclusive));
+    time.advance(Duration::from_secs(2));
+    assert_eq!(ask(&*link, "").await, Err(LinkError::Refused(Refusal::UnknownKey)));
+    slow.go_on.notify_one();
+    assert_eq!(transfer.receive().await, Ok(Some("done".into())));
+}
+
+async fn a_server_with_another_key_gets_only_a_notice(transport: Transport) {
+    let pair = Pair::new(transport);
+    let shown = identity(&pair.authority, NODE, &pair.time);
+    pair.node.renew(&shown).expect("renewed");
+    let other = identity(&pair.authority, NODE, &pair.time);
+    pair.caller.set_members(recorded(&other, KeyRule::Binding));
+    let server = server(everybody())
+        .with(Service::Keys, Arc::new(Echo("keys")))
+        .with(Service::KeyNotices, Arc::new(Echo("notices")));
+    let listener = pair.serve(server).await;
+    let to = pair.address(&listener);
+    let refused = ask(&*pair.link(&to, Service::Keys), "a").await.expect_err("its key");
+    assert!(refused.to_string().contains("another key"), "{refused}");
+    assert_eq!(*pair.caller.wrong_keys().borrow(), [(NODE, shown.key())].into());
+    let notice = ask(&*pair.link(&to, Service::KeyNotices), "a").await;
+    assert_eq!(notice.as_deref(), Ok("notices to 1: a"));
+
+    pair.caller.set_members(recorded(&shown, KeyRule::Binding));
+    assert!(pair.caller.wrong_keys().borrow().is_empty());
+    assert_eq!(ask(&*pair.link(&to, Service::Keys), "a").await.as_deref(), Ok("keys to 1: a"));
 }
 
 async fn who_closes_lets_calls_end(transport: Transport) {
@@ -354,5 +474,9 @@ over_each!(
     a_host_joins_by_the_fingerprint,
     only_the_newest_certificate_counts_outside_its_dates,
     a_certificate_is_renewed_beneath_connections,
+    a_member_is_known_by_its_key_and_not_by_the_authority,
+    a_replaced_authority_admits_nobody,
+    a_replaced_key_ends_no_call_and_begins_none,
+    a_server_with_another_key_gets_only_a_notice,
     who_closes_lets_calls_end,
 );

@@ -121,6 +121,8 @@ kinds! {
     KEYRING: "/keyring", Json;
     /// The keys in the operator's copy of the keyring.
     KEYRING_COPY: "/keyring-copy", Json;
+    /// Whether the keyring is split into shares, and among which holders.
+    KEYRING_SHARES: "/keyring-shares", Json;
     /// The last backup of the metadata, and the deadline of the next.
     LAST_BACKUP: "/last-backup", Json;
     /// The drives of a cluster.

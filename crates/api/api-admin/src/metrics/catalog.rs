@@ -150,6 +150,7 @@ const CATALOG: &[(&str, &[MetricRow])] = &[
     ]),
     ("Keys and certificates", &[
         ("undercroft_keyring_saved", Gauge, "", "1 while the saved keyring has all keys in use"),
+        ("undercroft_keyring_in_plain", Gauge, "", "1 while this machine's disks have the keyring in plain"),
         ("undercroft_keyring_copy_stale", Gauge, "", "1 if the keyring changed since it was saved"),
         ("undercroft_certificates_expiring", Gauge, "", "This machine's certificates that expire soon"),
         ("undercroft_certificates_invalid", Gauge, "", "This machine's expired or not yet valid certificates"),

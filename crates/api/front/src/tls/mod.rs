@@ -116,6 +116,35 @@ impl Tls {
         Ok(tls)
     }
 
+    /// Until [`Self::load_own`], shows a certificate that no client trusts, if there is no other. The keys of earlier starts
+    /// may still be encrypted, and a probe that verifies nothing must reach the process meanwhile.
+    ///
+    /// # Errors
+    /// When the library makes no certificate.
+    pub fn use_stand_in(&self) -> Result<(), TlsError> {
+        let made = rcgen::generate_simple_self_signed(["locked.invalid".to_owned()])?;
+        let pem = made.signing_key.serialize_pem() + &made.cert.pem();
+        let certificate =
+            certificate::Certificate::parse_bundle("stand-in".as_ref(), pem.as_bytes())?;
+        *self.served.0.stand_in.write() = Some(certificate.key);
+        Ok(())
+    }
+
+    /// Reads the certificates of earlier starts again, and drops the stand-in.
+    ///
+    /// # Errors
+    /// When a stored file cannot be read.
+    pub async fn load_own(&self) -> Result<(), TlsError> {
+        if let Some(acme) = &self.acme {
+            acme.install_stored().await?;
+        }
+        if let Some(self_signed) = &self.self_signed {
+            self_signed.install_stored().await?;
+        }
+        self.served.0.stand_in.write().take();
+        Ok(())
+    }
+
     /// The configuration for a [`Listener`](crate::Listener).
     pub fn server_config(&self, preferred: PreferredHttp) -> Arc<ServerConfig> {
         let protocols = match preferred {

@@ -28,6 +28,8 @@ pub(super) struct Resolver {
     certificates: RwLock<BTreeMap<Source, Certificate>>,
     /// The answers to pending TLS-ALPN-01 challenges, by domain.
     pub(super) challenges: RwLock<BTreeMap<String, Arc<CertifiedKey>>>,
+    /// Shown while there is no certificate: see [`super::Tls::use_stand_in`].
+    pub(super) stand_in: RwLock<Option<Arc<CertifiedKey>>>,
 }
 
 /// A live view of the certificates that the listeners show.
@@ -85,7 +87,8 @@ impl Resolver {
                 .or_else(|| issued().find(|certificate| certificate.has_wildcard_for(name)))
                 .or(self_signed.filter(|own| own.lists(name) || own.has_wildcard_for(name)))
         });
-        by_name.or(all.values().next()).map(|certificate| certificate.key.clone())
+        let selected = by_name.or(all.values().next()).map(|certificate| certificate.key.clone());
+        selected.or_else(|| self.stand_in.read().clone())
     }
 }
 

@@ -51,12 +51,18 @@ impl SelfSigned {
         directory: PathBuf,
         shared: Shared,
     ) -> Result<Self, TlsError> {
-        let path = directory.join(SERVER_FILE);
-        let stored = shared.files.read_if_exists(&path).await?;
+        let own = Self { names, directory, shared };
+        own.install_stored().await?;
+        Ok(own)
+    }
+
+    pub(super) async fn install_stored(&self) -> Result<(), TlsError> {
+        let path = self.directory.join(SERVER_FILE);
+        let stored = self.shared.files.read_if_exists(&path).await?;
         if let Some(Ok(certificate)) = stored.map(|pem| Certificate::parse_bundle(&path, &pem)) {
-            shared.resolver.set(Source::SelfSigned, certificate);
+            self.shared.resolver.set(Source::SelfSigned, certificate);
         }
-        Ok(Self { names, directory, shared })
+        Ok(())
     }
 
     pub(super) fn ca_file(&self) -> PathBuf {

@@ -16,7 +16,7 @@ pub(super) const COMMANDS: &[(&str, &[&str])] = &[
     ("Connect other systems", &["event", "replicate", "site", "mirror"]),
     (
         "Manage the cluster",
-        &["node", "drive", "token", "class", "meta", "recover", "upgrade", "one-address"],
+        &["node", "drive", "token", "ca", "class", "meta", "recover", "upgrade", "one-address"],
     ),
     (
         "Manage users and their access",
@@ -77,7 +77,7 @@ pub(super) const SETTINGS: &[(&str, &[&str])] = &[
         "Authentication",
         &["access-key", "secret", "credentials", "admin", "steer", "signature", "refuse"],
     ),
-    ("Encryption", &["default-encryption", "keyring", "kms", "vault"]),
+    ("Encryption", &["default-encryption", "keyring", "unlock", "kms", "vault"]),
     ("LDAP", &["ldap"]),
     ("Logs and traces", &["log", "access-log", "slow-request", "otlp", "trace"]),
     ("Audit", &["audit", "bucket-log"]),

@@ -14,8 +14,6 @@ use control::metadata::{
     self, Backup, ForcePlan, KeepOrphans, RemoveHold, RestorePlan, STANDARD_OUTPUT, Verify,
 };
 use control::transport::client;
-use host::keyring::COPY;
-use host::places::META_INSIDE;
 use keys::Keyring;
 use tenancy::Secret;
 use types::NodeId;
@@ -283,8 +281,7 @@ fn backup_keyring(place: &StorePlace, named: Option<PathBuf>) -> anyhow::Result<
     }
     let file = named.unwrap_or_else(|| keyring_at(&place.mode, &place.meta));
     let drives = home_paths(&place.mode, &place.meta)?.drives;
-    let copies: Vec<_> = drives.iter().map(|drive| drive.join(META_INSIDE).join(COPY)).collect();
-    Ok(host::keyring::usable(&file, &copies).into_iter().next())
+    Ok(host::keyring::at_rest(&*place.disk, &file, &drives).into_iter().next())
 }
 
 /// The exit code is that of `undercroft check`.

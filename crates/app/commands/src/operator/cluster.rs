@@ -10,8 +10,8 @@ use control::health::Status;
 use control::topology::dedication::DedicateDrive;
 use control::topology::drives::DriveTier;
 use control::{
-    encryption::sealing, process::clock, status, topology::classes, topology::drives,
-    topology::losses, topology::nodes, topology::tokens, topology::upgrade,
+    encryption::sealing, process::clock, status, topology::authority, topology::classes,
+    topology::drives, topology::losses, topology::nodes, topology::tokens, topology::upgrade,
 };
 use types::{DriveId, JoinTokenId, NodeId};
 
@@ -82,8 +82,19 @@ pub enum NodeCommand {
     /// Block a machine and rebuild its data elsewhere.
     ///
     /// The other machines refuse its connections, and treat its drives as lost. The command first counts the objects that
-    /// this makes unreadable. A banned machine still has the keyring and its data: see SECURITY.md.
+    /// this makes unreadable. It also voids the join tokens and the join secret, and replaces the certificate authority.
+    /// After a theft, use `node stolen`.
     Ban(OneNode),
+    /// Admit a machine that was restored from an old image.
+    ///
+    /// A machine replaces its key when one of its disks leaves, and the others then refuse the former key. Take the key
+    /// from that machine's own log.
+    AcceptKey {
+        #[command(flatten)]
+        node: OneNode,
+        /// Its key, as 64 hexadecimal digits.
+        key: net::Fingerprint,
+    },
     /// Remove a machine permanently.
     ///
     /// Fails while its drives have data: run `node drain` first.
@@ -298,6 +309,9 @@ impl NodeCommand {
             Self::Disable(OneNode { id, call }) => call.run(nodes::DisableNode { id }),
             Self::Ban(OneNode { id, call }) => {
                 call.give_up(losses::CountNodeLoss { id }, nodes::BanNode { id })
+            }
+            Self::AcceptKey { node, key } => {
+                node.call.run(authority::AcceptNodeKey { id: node.id, key })
             }
             Self::OkToStop { id, call } => call.ok_to_stop(id),
             Self::Remove { node: OneNode { id, call }, forced: true } => {

@@ -1,11 +1,13 @@
-//! `undercroft key save`.
+//! `undercroft key save` and `key unlock`.
 
 use std::fmt::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 use clap::Args;
-use control::keyring_copy::{ConfirmKeyringCopy, ExportKeyring, KeyringText, SavedKeyring};
+use control::keyring_copy::{
+    ConfirmKeyringCopy, ExportKeyring, KeyringText, SavedKeyring, UnlockKeyring, Unlocked,
+};
 use host::cluster::{mount_of, require_mounted};
 use host::keyring;
 use runtime::disk::RealDisk;
@@ -31,33 +33,58 @@ pub struct SaveArgs {
     call: CallArgs,
 }
 
+/// `key unlock`.
+#[derive(Debug, Args)]
+pub struct UnlockArgs {
+    /// Your saved keyring, or - for standard input.
+    file: PathBuf,
+    #[command(flatten)]
+    call: CallArgs,
+}
+
 impl SaveArgs {
     pub(super) fn run(self) -> anyhow::Result<()> {
         let is_piped = self.file == Path::new("-");
+        if is_piped && !self.existing {
+            let KeyringText(text) = self.call.ask(&ExportKeyring { file: self.file })?;
+            eprintln!("Once the copy is stored, feed it to `undercroft key save --existing -`.");
+            return output::write(text.as_bytes());
+        }
         let file = if is_piped { self.file } else { resolved(&self.file)? };
-        if !self.existing {
-            let KeyringText(text) = self.call.ask(&ExportKeyring { file: file.clone() })?;
-            if is_piped {
-                eprintln!(
-                    "Once the copy is stored, feed it to `undercroft key save --existing -`."
-                );
-                return output::write(text.as_bytes());
-            }
-            write(&file, &text)?;
-        }
-        if !is_piped && mount_of(&RealDisk, &file).is_some_and(|mount| mount.is_volatile()) {
-            eprintln!(
-                "Warning: {} is in memory or inside a container. Move it to a lasting place.",
-                file.display()
-            );
-        }
-        let text = KeyringText(document::read_as("keyring", &file)?);
-        self.call.run(ConfirmKeyringCopy { file, text })
+        let saved =
+            if self.existing { confirm(&self.call, file)? } else { save(&self.call, file)? };
+        output::print(&saved, self.call.json)
     }
 }
 
+impl UnlockArgs {
+    pub(super) fn run(self) -> anyhow::Result<()> {
+        let text = KeyringText(document::read_as("keyring", &self.file)?);
+        self.call.on_one_machine().run(UnlockKeyring { text })
+    }
+}
+
+/// Writes a copy to the [`resolved`] `file`, and verifies it.
+pub(super) fn save(call: &CallArgs, file: PathBuf) -> anyhow::Result<SavedKeyring> {
+    let KeyringText(text) = call.ask(&ExportKeyring { file: file.clone() })?;
+    write(&file, &text)?;
+    confirm(call, file)
+}
+
+fn confirm(call: &CallArgs, file: PathBuf) -> anyhow::Result<SavedKeyring> {
+    if file != Path::new("-") && mount_of(&RealDisk, &file).is_some_and(|mount| mount.is_volatile())
+    {
+        eprintln!(
+            "Warning: {} is in memory or inside a container. Move it to a lasting place.",
+            file.display()
+        );
+    }
+    let text = KeyringText(document::read_as("keyring", &file)?);
+    call.ask(&ConfirmKeyringCopy { file, text })
+}
+
 /// Follows links, because a link to the original is no copy. A missing directory may be an unmounted disk.
-fn resolved(file: &Path) -> anyhow::Result<PathBuf> {
+pub(super) fn resolved(file: &Path) -> anyhow::Result<PathBuf> {
     let file = absolute(file)?;
     require_mounted(&RealDisk, &file).context("no copy was saved")?;
     let (dir, name) = file.parent().zip(file.file_name()).context("name a file for the copy")?;
@@ -83,6 +110,13 @@ impl Render for SavedKeyring {
     fn render(&self, out: &mut String) -> fmt::Result {
         writeln!(out, "{}: verified, it opens all data of this cluster.", self.file.display())?;
         writeln!(out, "Keep it private, off this machine, and apart from the backups.")?;
+        if self.begins_shares {
+            writeln!(
+                out,
+                "Shares now replace the keyring on the drives, so a stolen drive opens nothing. If too many drives or \
+                 machines are lost, only this copy opens the data. See `undercroft key shares status`."
+            )?;
+        }
         if !self.is_recorded {
             writeln!(
                 out,
@@ -90,5 +124,14 @@ impl Render for SavedKeyring {
             )?;
         }
         Ok(())
+    }
+}
+
+impl Render for Unlocked {
+    fn render(&self, out: &mut String) -> fmt::Result {
+        match self.was_locked {
+            true => writeln!(out, "Unlocked. The other machines fetch the keyring from this one."),
+            false => writeln!(out, "This machine has the keyring already. Nothing was changed."),
+        }
     }
 }

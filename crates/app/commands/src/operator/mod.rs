@@ -1,6 +1,7 @@
 //! The operators' commands. Each but `join` builds a request of `control`, sends it to the running server and prints the reply.
 
 mod access;
+mod authority;
 mod cluster;
 mod costs;
 mod document;
@@ -20,6 +21,7 @@ pub(crate) mod remote_keys;
 pub(crate) mod replicate;
 mod reports;
 mod setup;
+mod shares;
 mod site;
 mod snapshots;
 mod status;
@@ -68,6 +70,9 @@ pub enum OperatorCommand {
     /// List, drain and remove machines.
     #[command(subcommand)]
     Node(NodeCommand),
+    /// Show or replace the certificate authority of the machines.
+    #[command(subcommand)]
+    Ca(authority::AuthorityCommand),
     /// Add, replace, drain and remove drives.
     #[command(subcommand)]
     Drive(DriveCommand),
@@ -109,8 +114,8 @@ pub enum OperatorCommand {
     Operator(NamedOperatorCommand),
     /// Manage clients' access keys, and the keyring that encrypts data.
     ///
-    /// An access key lets a client sign requests. The keyring encrypts all stored data; `save`, `rotate` and `rotations`
-    /// concern it.
+    /// An access key lets a client sign requests. The keyring encrypts all stored data; `save`, `shares`, `unlock`,
+    /// `rotate` and `rotations` concern it.
     #[command(subcommand)]
     Key(KeyCommand),
     /// Manage SSE-KMS encryption keys.
@@ -199,6 +204,7 @@ impl OperatorCommand {
             Self::OneAddress(command) => command.run(),
             Self::Token(command) => command.run(),
             Self::Node(command) => command.run(),
+            Self::Ca(command) => command.run(),
             Self::Drive(command) => command.run(),
         }
     }

@@ -7,7 +7,8 @@ use clap::{Args, Subcommand};
 use control::encryption::{rewrite, rotations};
 use control::{identities::keys, tenants};
 
-use super::keyring::SaveArgs;
+use super::keyring::{SaveArgs, UnlockArgs};
+use super::shares::SharesCommand;
 use super::{CallArgs, document};
 
 const ROOT_NOTICE: &str = "Notice: this is a key of the tenant's root, which may do everything in the tenant. Prefer the key of a user: \
@@ -180,6 +181,15 @@ pub enum KeyCommand {
     ///
     /// Without the keyring you cannot read any data. The health report warns when the copy is stale.
     Save(SaveArgs),
+    /// Keep the keyring on the drives only as shares.
+    ///
+    /// Any two machines then open it, or two drives of a single server. See docs/operate/keys.md.
+    #[command(subcommand)]
+    Shares(SharesCommand),
+    /// Unlock a machine with your saved keyring.
+    ///
+    /// Use it when too few holders of shares are left. The keyring stays in memory.
+    Unlock(UnlockArgs),
 }
 
 /// The keys to rotate.
@@ -290,6 +300,8 @@ impl KeyCommand {
                 }
                 Ok(())
             }
+            Self::Shares(command) => command.run(),
+            Self::Unlock(args) => args.run(),
             Self::Save(args) => args.run(),
         }
     }

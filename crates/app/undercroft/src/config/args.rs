@@ -214,7 +214,7 @@ pub(crate) struct ServerArgs {
     /// File of the keys that encrypt objects, tables and secrets.
     ///
     /// Losing it loses all data. The first start creates it, and other machines receive it. [default: keyring.json in
-    /// the metadata directory, copied to each drive]
+    /// the metadata directory and on each drive, until shares replace it]
     #[arg(long, value_name = "FILE", env = "UNDERCROFT_KEYRING")]
     pub(crate) keyring: Option<PathBuf>,
     /// Named keys and Vault.

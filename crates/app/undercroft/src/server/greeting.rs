@@ -84,6 +84,7 @@ pub(super) fn banner(
         tables: listeners.tables_address(),
         is_one_address,
         keyring: &config.keyring,
+        has_shares: secrets.files.shares().is_sealed(),
         is_keyring_missing: secrets.keychain.keyring().is_none(),
         s3: listeners.s3_address(),
         website: listeners.website_address(),

@@ -11,6 +11,7 @@ mod expiry;
 mod files;
 mod greeting;
 mod health;
+mod locked;
 mod lost_quorum;
 mod peers;
 mod records;
@@ -32,9 +33,11 @@ use host::ephemeral;
 use host::farewell::Farewell;
 use host::forming::ClusterForming;
 use host::home::MachineFiles;
+use host::keyring::MachineShares;
 use host::node::{Node, NodeFiles};
 use host::places::Mode;
 use host::recovery::{RestoreFence, Superseded};
+use host::unlock::Unlock;
 use kv::Kv as _;
 use kv::transfer::Switch;
 use membership::nodes::Role;
@@ -48,6 +51,7 @@ use tokio::task::AbortHandle;
 
 use self::engine::serve;
 use self::expiry::ExpiringCredentials;
+use self::locked::{LockReport, machine_shares};
 use self::lost_quorum::{QuorumLost, name_lost_quorum};
 use self::shutdown::CutOff;
 use crate::auditing::Auditing;
@@ -73,9 +77,12 @@ pub(crate) async fn run(
 ) -> anyhow::Result<()> {
     let (passed, fence) = oneshot::channel::<Option<RestoreFence>>();
     let superseded = async { Some(fence.await.ok()??.superseded().await) };
+    let (opened, node) = oneshot::channel::<Arc<Node>>();
+    let key_replaced = async { Some(node.await.ok()?.key_replaced().await) };
     let places = OnceLock::new();
     let served = tokio::select! {
-        served = Box::pin(run_machine(config, traces, service, passed, &places)) => served,
+        served = Box::pin(run_machine(config, traces, service, passed, opened, &places)) => served,
+        Some(replaced) = key_replaced => Err(replaced.into()),
         // Requests do not drain: whatever they wrote would be lost.
         Some(superseded) = superseded => Err(superseded.into()),
     };
@@ -96,6 +103,7 @@ async fn run_machine(
     traces: Option<Exporter>,
     service: ServiceNotifier,
     passed: oneshot::Sender<Option<RestoreFence>>,
+    opened: oneshot::Sender<Arc<Node>>,
     places: &OnceLock<Arc<Places>>,
 ) -> anyhow::Result<()> {
     process::prepare();
@@ -112,6 +120,7 @@ async fn run_machine(
     let tls = Arc::new(files::TlsFiles(files.clone()));
     let early = EarlyListeners::bind(&config, disk.clone(), tls, &runtime, auditing.sink()).await?;
     let expiring = ExpiringCredentials::new(&config, &early, &runtime)?;
+    let shares = machine_shares(&config, &files, expiring.vault.as_ref(), &disk, &runtime)?;
     prepare_ephemeral(&mut config, &files, &*disk, &runtime).await?;
     form_cluster(&config, &files, &disk, &runtime).await?;
     let home = NodeFiles(files.clone());
@@ -119,12 +128,16 @@ async fn run_machine(
     check_identity(&config, node.as_deref())?;
     if let Some(node) = &node {
         node.introduce(&config.peers);
+        drop(opened.send(node.clone()));
     }
     early.check_ports(&config, has_role(node.as_ref(), Role::Gateway))?;
+    let unlock =
+        Unlock::new(shares.clone(), files.clone(), node.clone(), disk.clone(), runtime.clone());
+    let unlock = Arc::new(unlock.await);
     let opener = Opener {
         mode: &config.mode,
         meta: &config.meta,
-        files,
+        files: files.clone(),
         wishes: &config.wishes,
         runtime: runtime.clone(),
         disk: disk.clone(),
@@ -133,9 +146,16 @@ async fn run_machine(
         speaks: config.named.speaks,
     };
     service.status("Starting: opening the drives and the metadata");
-    drop(passed.send(RestoreFence::pass(&opener).await?));
-    let mut cluster = opener.open().await?;
-    places.get_or_init(|| cluster.places.clone());
+    let lock = LockReport {
+        config: &config,
+        unlock: &unlock,
+        files: &files,
+        early: &early,
+        service: &service,
+        disk: &disk,
+        runtime: &runtime,
+    };
+    let mut cluster = lock.during(Box::pin(open_unlocked(opener, &unlock, passed, places))).await?;
     let first = cluster.kv.clone();
     let front = Switch::new(first.clone(), runtime.clock.clone(), CHANGES_WAIT);
     cluster.kv = front.clone();
@@ -152,6 +172,7 @@ async fn run_machine(
         guard: guard.as_ref(),
         auditing: &auditing,
         expiring: &expiring,
+        shares: &shares,
         has_served: &AtomicBool::new(false),
         farewell: &farewell,
     };
@@ -172,6 +193,25 @@ async fn run_machine(
         front.close(CLOSE_DEADLINE).await.context("closing the metadata store")?;
     }
     served.and(closed)
+}
+
+/// Opens the drives and the metadata, and then the keyring if shares hold it.
+async fn open_unlocked(
+    opener: Opener<'_>,
+    unlock: &Unlock,
+    passed: oneshot::Sender<Option<RestoreFence>>,
+    places: &OnceLock<Arc<Places>>,
+) -> anyhow::Result<Cluster> {
+    drop(passed.send(RestoreFence::pass(&opener).await?));
+    let clock = opener.runtime.clock.clone();
+    let cluster = opener.open().await?;
+    places.get_or_init(|| cluster.places.clone());
+    if let Err(error) = unlock.run(&cluster).await {
+        // Best effort: what failed above is what a person must hear of.
+        let _ = cluster.close(&Farewell::new(clock)).await;
+        return Err(error);
+    }
+    Ok(cluster)
 }
 
 fn store_options(config: &ServerConfig) -> StoreOptions {
@@ -271,6 +311,7 @@ struct Start<'a> {
     guard: Option<&'a AbortHandle>,
     auditing: &'a Auditing,
     expiring: &'a ExpiringCredentials,
+    shares: &'a Arc<MachineShares>,
     /// Set when the listeners begin to answer.
     has_served: &'a AtomicBool,
     farewell: &'a Farewell,

@@ -89,8 +89,7 @@ async fn secrets(
     engine: Engine,
 ) -> anyhow::Result<Secrets> {
     let Start { cluster, runtime, .. } = *start;
-    let files =
-        cluster.keyring_files(config.keyring.clone(), config.has_own_keyring, engine.clone());
+    let files = cluster.keyring_files(config.keyring.clone(), start.shares.clone(), engine.clone());
     let writer: BatchIds = Arc::new(move || engine.next_batch_id());
     Secrets::open(cluster.kv.clone(), runtime, writer, credentials.clone(), files).await
 }

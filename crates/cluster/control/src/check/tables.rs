@@ -5,11 +5,11 @@ use std::path::Path;
 use anyhow::{Context as _, bail};
 use bucket_keys::KeyFault;
 use events::QueueFault;
-use host::keyring::{self, COPY};
-use host::places::META_INSIDE;
+use host::keyring;
 use keys::{Keyring, sealing_key};
 use kv::{Cursor, KeyRange, KvError, Reader, control};
 use runtime::Runtime;
+use runtime::disk::RealDisk;
 use tables::check::ProblemKind;
 use types::{Severity, hex};
 
@@ -30,8 +30,8 @@ pub(super) fn keyrings<'a>(
     let named = match file {
         KeyringFile::Named(named) => named,
         KeyringFile::Default(path) => {
-            let copies: Vec<_> = drives.map(|drive| drive.join(META_INSIDE).join(COPY)).collect();
-            return Ok(keyring::usable(path, &copies));
+            let drives: Vec<_> = drives.map(Path::to_owned).collect();
+            return Ok(keyring::at_rest(&RealDisk, path, &drives));
         }
     };
     match keyring::read(named).context("the keyring cannot be used")? {

@@ -4,4 +4,5 @@ pub mod kms;
 pub mod rewrite;
 pub mod rotations;
 pub mod sealing;
+pub mod shares;
 pub mod switch;

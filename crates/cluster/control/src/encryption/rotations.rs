@@ -141,6 +141,10 @@ fn describe(progress: &KeyringProgress) -> String {
             let nodes: Vec<String> = nodes.iter().map(NodeId::to_string).collect();
             format!("waits for machines that lack the new keys: {}", nodes.join(", "))
         }
+        KeyringProgress::Unsaved => {
+            "waits until your saved copy has the new keys: run `undercroft key save FILE`"
+                .to_owned()
+        }
         KeyringProgress::Resealing => "records under the old keys are being resealed".to_owned(),
     }
 }

@@ -75,10 +75,20 @@ pub fn assess(report: &Report) -> Assessment {
     problems.extend(worker_problems);
     problems.extend(report.problems.iter().cloned());
     let of_records = outlook
-        .tolerance(|need| !matches!(need, Need::KeyringCopies | Need::WritableDrives))
+        .tolerance(|need| {
+            !matches!(need, Need::KeyringCopies | Need::KeyringShares | Need::WritableDrives)
+        })
         .drives;
     let of_keyring = outlook.tolerance(|need| need == Need::KeyringCopies).drives;
     problems.extend(report.keyring.problem(of_keyring < of_records));
+    if !outlook.meets(&[Need::KeyringShares]) {
+        problems.push(NO_SHARES.to_owned());
+    }
+    let of_shares = outlook.tolerance(|need| need == Need::KeyringShares);
+    let of_rest = outlook.tolerance(|need| need != Need::KeyringShares);
+    if of_shares.and(of_rest) != of_rest {
+        notes.push(WEAK_SHARES.to_owned());
+    }
     let status = match (outlook.is_broken(), problems.is_empty()) {
         (true, _) => Status::Unhealthy,
         (false, false) => Status::Degraded,
@@ -101,6 +111,11 @@ pub fn assess(report: &Report) -> Assessment {
 
 const NO_MAJORITY: &str = "the metadata needs a quorum, a majority of its replicas: bring their machines and drives back \
      online. If they are permanently lost, see docs/operate/restore.md";
+
+const NO_SHARES: &str = "fewer than two shares of the keyring are online, so a restart would lock the cluster: bring the \
+     holders back that `undercroft key shares status` names, and have your saved keyring at hand";
+const WEAK_SHARES: &str = "the keyring's shares limit the fault tolerance: after a larger loss, a restart needs \
+     `undercroft key unlock FILE` with your saved keyring";
 
 /// While this one rests, nothing that was lost is made again.
 const REPAIR: &str = "repair";

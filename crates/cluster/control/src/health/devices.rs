@@ -147,7 +147,7 @@ impl Report {
         let breaks = |need: &Need| present.meets(&[*need]) && !after.meets(&[*need]);
         let holders = self.keyring.drives.as_deref().unwrap_or_default();
         let has_keyring = !holders.is_empty() && holders.iter().all(|id| drives.contains(id));
-        has_keyring || DATA_NEEDS.iter().any(breaks)
+        has_keyring || breaks(&Need::KeyringShares) || DATA_NEEDS.iter().any(breaks)
     }
 }
 

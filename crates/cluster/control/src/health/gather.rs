@@ -286,7 +286,12 @@ impl ServerHealth {
         // Only nodes with drives are looked up, and gateways come and go.
         others.retain(|id, _| nodes.iter().any(|node| node.id == *id));
         let is_missing = self.keyring.keychain().keyring().is_none();
+        let mut shares = peers.shares.clone();
+        let own = self.node.upgrade().and_then(|node| node.id());
+        let own = own.or_else(|| Some(nodes.first()?.id));
+        shares.extend(own.map(|own| (own, self.keyring.share_holdings())));
         KeyringReport {
+            shares,
             path: self.keyring.path().display().to_string(),
             is_missing,
             blocks_objects: is_missing && is_blocked,

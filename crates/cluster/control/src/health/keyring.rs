@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use host::holders::CopyHolders;
+use host::keyring::ShareHoldings;
 use net::DriveState;
 use types::{DriveId, NodeId};
 
@@ -21,11 +22,18 @@ pub struct KeyringReport {
     pub blocks_objects: bool,
     /// Set when the operator named the file, so that this machine's drives have no copies.
     pub is_own: bool,
-    /// The drives that hold the keyring; `None` when it survives the loss of all drives.
+    /// The drives that hold the keyring in plain; `None` when it survives the loss of all drives.
     pub drives: Option<Vec<DriveId>>,
+    /// The shares of each machine that answers.
+    pub shares: BTreeMap<NodeId, ShareHoldings>,
 }
 
 impl KeyringReport {
+    /// Whether some machine relies on shares.
+    pub(super) fn is_split(&self) -> bool {
+        self.shares.values().any(|machine| machine.is_sealed)
+    }
+
     /// The drives that may be lost now without losing the keyring; `None` when drives do not matter to it.
     pub(super) fn drives_may_be_lost(&self, nodes: &[NodeReport]) -> Option<u32> {
         let holders = self.drives.as_ref()?;

@@ -20,6 +20,7 @@ pub mod repair_waits;
 mod reply;
 mod report;
 mod scrub;
+mod shares;
 mod single_store;
 pub mod tenant_work;
 #[cfg(test)]

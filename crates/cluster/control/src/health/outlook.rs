@@ -9,8 +9,10 @@ use net::DriveState;
 use placement::{ShardGroup, Tolerance};
 use types::{DriveId, NodeId};
 
+use super::machines::MachinesReport;
 use super::redundancy::COUNTING;
 use super::report::{DriveReport, MemberReport, Report};
+use super::shares::either;
 
 /// A write with parity needs this many drives.
 const WRITE_DRIVES_MIN: usize = 2;
@@ -41,6 +43,8 @@ pub(super) enum Need {
     MetadataEverywhere,
     KeyringCopies,
     KeyringMachines,
+    /// The remaining machines could unlock the keyring after a restart.
+    KeyringShares,
 }
 
 impl Need {
@@ -69,6 +73,9 @@ impl Need {
             Self::MetadataEverywhere => "a remaining machine cannot read the metadata",
             Self::KeyringCopies => "no other drive has the keyring",
             Self::KeyringMachines => "no other running machine has the keyring",
+            Self::KeyringShares => {
+                "fewer than two shares of the keyring would be left, so a restart would lock the cluster"
+            }
         }
     }
 }
@@ -174,6 +181,15 @@ impl Report {
         self.outlook(&Loss { machine, drives }).reasons()
     }
 
+    /// Whether a restart would still unlock the keyring without `drives`, and without `machine` if that leaves with them.
+    pub(crate) fn keeps_shares_without(
+        &self,
+        machine: Option<NodeId>,
+        drives: BTreeSet<DriveId>,
+    ) -> bool {
+        self.outlook(&Loss { machine, drives }).meets(&[Need::KeyringShares])
+    }
+
     /// The reasons not to switch off `drives`.
     pub(crate) fn reasons_to_keep(&self, drives: &BTreeSet<DriveId>) -> Vec<String> {
         self.outlook(&Loss::of_drives(drives.clone())).reasons()
@@ -242,10 +258,25 @@ impl Report {
 
     fn judge_keyring(&self, loss: &Loss, outlook: &mut Outlook) {
         let drives = self.keyring.drives_may_be_lost(&self.nodes).unwrap_or(u32::MAX);
-        outlook.limit(Need::KeyringCopies, Some(Tolerance { drives, ..Tolerance::UNLIMITED }));
-        let Some(machines) = &self.machines else {
-            return outlook.limit(Need::KeyringMachines, Some(on_one_machine(u32::MAX)));
+        let machines = self.plain_keyring_margin(loss);
+        if !self.keyring.is_split() {
+            outlook.limit(Need::KeyringCopies, Some(Tolerance { drives, ..Tolerance::UNLIMITED }));
+            return outlook.limit(Need::KeyringMachines, machines);
+        }
+        // A machine with `--keyring`, or one that has not erased its copies yet, unlocks the others by itself.
+        let has_plain = |report: &MachinesReport| {
+            report.with_keyring.iter().any(|id| Some(*id) != loss.machine)
         };
+        let plain = machines.filter(|_| self.machines.as_ref().is_some_and(has_plain));
+        let plain = plain.map(|margin| Tolerance { drives, ..margin });
+        let gone = self.stopping_machines().into_iter().chain(loss.machine).collect();
+        let shares = self.share_margin(&loss.drives, &gone);
+        outlook.limit(Need::KeyringShares, plain.into_iter().chain(shares).reduce(either));
+    }
+
+    /// The machines that may be lost before the last one with the keyring in plain is.
+    fn plain_keyring_margin(&self, loss: &Loss) -> Margin {
+        let Some(machines) = &self.machines else { return Some(on_one_machine(u32::MAX)) };
         let stopping = self.stopping_machines();
         let mut with_keyring = machines.with_keyring.clone();
         with_keyring.retain(|id| !stopping.contains(id) || Some(*id) == loss.machine);
@@ -255,8 +286,7 @@ impl Report {
         let holders = holders.filter_map(|node| Some(node.drives.first()?.id));
         let margin = self.margin_of(1, holders.collect()).unwrap_or_default();
         let is_last = with_keyring.iter().map(|holder| Some(*holder)).eq([loss.machine]);
-        let margin = (!is_last).then_some(Tolerance { drives: u32::MAX, ..margin });
-        outlook.limit(Need::KeyringMachines, margin);
+        (!is_last).then_some(Tolerance { drives: u32::MAX, ..margin })
     }
 
     /// Adds the objects, as a machine finds them that is `lacking` these drives.
@@ -346,7 +376,7 @@ impl Report {
     }
 
     /// The margin while `needed` of `drives` must remain.
-    fn margin_of(&self, needed: usize, drives: Vec<DriveId>) -> Margin {
+    pub(super) fn margin_of(&self, needed: usize, drives: Vec<DriveId>) -> Margin {
         let domains = &self.redundancy.domains;
         let is_enough = drives.len() >= needed;
         is_enough.then(|| domains.tolerance([&domains.group(needed, drives)], &BTreeSet::new()))

@@ -2,12 +2,10 @@
 
 use std::sync::Arc;
 
-use host::keyring::KeyringFiles;
+use host::keyring::{KeyringFiles, SavedCopy};
 use kv::Kv;
-use kv::control::{self, KEYRING_COPY};
 use tenancy::Stage;
 
-use super::CopyRecord;
 use crate::handles::Control;
 use crate::health::{Findings, HealthCheck};
 
@@ -22,6 +20,7 @@ const ROTATED: &str = "the keyring was rotated, so a copy from before does not o
     FILE`";
 const SPREADING: &str = "the keyring's rotation waits until every serving machine has the new keys: `undercroft key \
     rotations` names those that lack them";
+const AWAITS_COPY: &str = "the keyring's rotation waits until your saved copy has the new keys";
 const SEALING: &str = "the keyring's rotation is resealing records: see `undercroft key rotations`";
 
 /// The check.
@@ -56,11 +55,9 @@ impl KeyringCheck {
 #[async_trait::async_trait]
 impl HealthCheck for KeyringCheck {
     async fn findings(&self) -> Option<Findings> {
-        let (keychain, key) = (self.files.keychain(), KEYRING_COPY.key(&[]).ok()?);
-        let copy = control::read::<CopyRecord>(&*self.kv, &key);
-        let (copy, needed, stage) =
-            tokio::try_join!(copy, keychain.needed_keys(), keychain.stage()).ok()?;
-        let is_current = copy.map(|(copy, _)| needed.iter().all(|id| copy.keys.contains(id)));
+        let keychain = self.files.keychain();
+        let (is_current, stage) =
+            tokio::try_join!(SavedCopy::is_current(&*self.kv, keychain), keychain.stage()).ok()?;
         let (is_saved, is_stale) = (is_current == Some(true), is_current == Some(false));
         let mut found = Findings::default();
         found.gauges.push(("undercroft_keyring_saved", u64::from(is_saved)));
@@ -70,9 +67,14 @@ impl HealthCheck for KeyringCheck {
             let note = if keyring.ids().count() > FIRST_KEYS { ROTATED } else { UNSAVED };
             found.notes.push(note.to_owned());
         }
-        found.notes.extend(self.own_file_note(is_saved));
+        if self.files.is_own() {
+            found.notes.extend(self.own_file_note(is_saved));
+        }
         match stage {
             Stage::Settled => {}
+            Stage::Spreading(_) if is_stale && self.files.shares().is_sealed() => {
+                found.notes.push(AWAITS_COPY.to_owned());
+            }
             Stage::Spreading(_) => found.notes.push(SPREADING.to_owned()),
             Stage::Sealing => found.notes.push(SEALING.to_owned()),
         }

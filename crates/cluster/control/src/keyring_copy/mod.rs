@@ -1,7 +1,7 @@
 //! The operator's copy of the keyring: `undercroft key save`, and `/keyring-copy`, which says which keys the copy has.
 //!
 //! The command writes the file, because a confined server reaches no safe place. It then reads the file back, and the
-//! server compares that text with its keys. Both operations carry secrets, so only the control socket offers them.
+//! server compares that text with its keys. These operations carry secrets, so only the control socket offers them.
 
 mod check;
 
@@ -11,11 +11,11 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use keys::{KeyId, Keyring};
-use kv::control::{FORMAT_VERSION, KEYRING_COPY};
+use host::keyring::SavedCopy;
+use keys::Keyring;
 use kv::{Batch, KvError, commit_known};
 use serde::{Deserialize, Serialize};
-use types::{ErrorKind, UnixMillis};
+use types::ErrorKind;
 
 use crate::handles::Control;
 use crate::operation::{Operation, OperationError, Progress};
@@ -36,6 +36,20 @@ pub struct ConfirmKeyringCopy {
     pub text: KeyringText,
 }
 
+/// Gives a machine that is locked, or lacks the keyring, the operator's saved copy.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct UnlockKeyring {
+    /// The content of the copy.
+    pub text: KeyringText,
+}
+
+/// The machine has the keyring.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Unlocked {
+    /// Unset if it had it before.
+    pub was_locked: bool,
+}
+
 /// The text of a keyring. `Debug` hides it.
 #[derive(Serialize, Deserialize)]
 pub struct KeyringText(pub String);
@@ -47,6 +61,9 @@ pub struct SavedKeyring {
     pub file: PathBuf,
     /// Whether the cluster remembers the copy; it does from format 3 on.
     pub is_recorded: bool,
+    /// Set if shares begin because of this copy, and so replace the keyring in plain within seconds.
+    #[serde(default)]
+    pub begins_shares: bool,
 }
 
 /// A copy was not made, or not accepted.
@@ -69,16 +86,12 @@ pub enum KeyringCopyError {
          `undercroft key save FILE`"
     )]
     Stale,
+    /// The machine's disks do not take it.
+    #[error(transparent)]
+    Unstored(anyhow::Error),
     /// The metadata store failed.
     #[error(transparent)]
     Store(#[from] KvError),
-}
-
-#[derive(Serialize, Deserialize)]
-struct CopyRecord {
-    v: u32,
-    keys: Vec<KeyId>,
-    saved_at_ms: UnixMillis,
 }
 
 impl fmt::Debug for KeyringText {
@@ -90,7 +103,7 @@ impl fmt::Debug for KeyringText {
 impl OperationError for KeyringCopyError {
     fn kind(&self) -> ErrorKind {
         match self {
-            Self::NoKeyring => ErrorKind::Unavailable,
+            Self::NoKeyring | Self::Unstored(_) => ErrorKind::Unavailable,
             Self::InStore(_) | Self::Malformed(_) | Self::Stale => ErrorKind::Invalid,
             Self::Store(error) => error.kind(),
         }
@@ -121,13 +134,31 @@ impl Operation for ConfirmKeyringCopy {
         }
         let is_recorded = tenancy::formats::is_format_3(&*control.kv).await?;
         if is_recorded {
-            let record =
-                CopyRecord { v: FORMAT_VERSION, keys, saved_at_ms: control.runtime.clock.now() };
             let mut batch = Batch::default();
-            batch.put(KEYRING_COPY.key(&[]).map_err(KvError::from)?, kv::control::encode(&record)?);
+            SavedCopy::record(&mut batch, keys, control.runtime.clock.now())?;
             commit_known(&*control.kv, (control.writer)(), batch).await?;
         }
-        Ok(SavedKeyring { file: self.file, is_recorded })
+        // The copy is recorded, whatever this read says.
+        let begins_shares = control.keyring.shares_progress().await.is_ok_and(|shares| {
+            shares.is_wanted && !shares.record.is_sealed && shares.obstacle.is_none()
+        });
+        Ok(SavedKeyring { file: self.file, is_recorded, begins_shares })
+    }
+}
+
+/// A server that is locked answers it in [`crate::transport::locked`].
+impl Operation for UnlockKeyring {
+    const NAME: &'static str = "unlock_keyring";
+    type Reply = Unlocked;
+    type Error = KeyringCopyError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        let copy = host::keyring::parse(&self.text.0).map_err(KeyringCopyError::Malformed)?;
+        let was_locked = !control.keyring.keychain.is_current().await?;
+        match control.keyring.take_saved(copy).await.map_err(KeyringCopyError::Unstored)? {
+            true => Ok(Unlocked { was_locked }),
+            false => Err(KeyringCopyError::Stale),
+        }
     }
 }
 

@@ -83,6 +83,44 @@ impl Operation for DescribeMachine {
     }
 }
 
+/// Returns one of this machine's own secret files, which may lie on its disks only sealed.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ExportMachineSecret {
+    /// Which.
+    pub name: MachineSecret,
+}
+
+/// A file that `undercroft secret` prints.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum MachineSecret {
+    /// `admin.token`.
+    AdminToken,
+    /// `credentials.json`.
+    Credentials,
+}
+
+impl MachineSecret {
+    /// Its name in the metadata directory.
+    pub fn file_name(self) -> &'static str {
+        match self {
+            Self::AdminToken => host::home::ADMIN_TOKEN,
+            Self::Credentials => host::home::KEYS,
+        }
+    }
+}
+
+impl Operation for ExportMachineSecret {
+    const NAME: &'static str = "export_machine_secret";
+    type Reply = Option<SecretUrl>;
+    type Error = Infallible;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        let text = control.drives.files().get(self.name.file_name());
+        Ok(text.map(|text| SecretUrl(text.to_string())))
+    }
+}
+
 impl Operation for ExportAccessKey {
     const NAME: &'static str = "export_access_key";
     type Reply = SecretUrl;

@@ -81,6 +81,13 @@ pub enum LayoutChangeError {
          changed: mend what `undercroft status` says, and try again"
     )]
     HasKeyring(NodeId),
+    /// Too few other holders have shown their shares.
+    #[error(
+        "fewer than two shares of the keyring would be left, so a restart would lock the cluster. Nothing was changed: \
+         add a drive or a machine, bring back the holders that `undercroft key shares status` names, or run \
+         `undercroft key shares off`"
+    )]
+    HasShares,
     /// This many objects have reduced redundancy and depend on the drive.
     #[error(
         "objects would be lost that can still be saved ({0}), because they wait for repair or for another drive. \
@@ -106,6 +113,7 @@ impl OperationError for LayoutChangeError {
             | Self::HasStore { .. }
             | Self::HasMachineFiles(_)
             | Self::HasKeyring(_)
+            | Self::HasShares
             | Self::Needed(_) => ErrorKind::Conflict,
             Self::Uncounted(error) => error.kind(),
             Self::Record(error) => error.kind(),
@@ -180,6 +188,7 @@ pub(crate) async fn remove_empty(
             }
             Leaving::Node(id) => check_keyring(control, id).await?,
         }
+        await_report(control, || check_shares(control, leaving, removal.drives())).await?;
         await_report(control, || check_reads(&removal)).await?;
         // During those waits, a leader that had not heard of the drain may have placed a replica.
         check_no_metadata(control, removal.drives()).await?;
@@ -233,8 +242,30 @@ async fn check_machine_files(control: &Control, leaving: DriveId) -> Result<(), 
     if keeps_all { Ok(()) } else { Err(LayoutChangeError::HasMachineFiles(leaving)) }
 }
 
+async fn check_shares(
+    control: &Control,
+    leaving: Leaving,
+    drives: &[Drive],
+) -> Result<(), LayoutChangeError> {
+    if !control.keyring.files.shares().is_sealed() {
+        return Ok(());
+    }
+    let machine = match leaving {
+        Leaving::Drive(_) => None,
+        Leaving::Node(id) => Some(id),
+    };
+    let report = control.health.report().await;
+    match report.keeps_shares_without(machine, drives.iter().map(|drive| drive.id).collect()) {
+        true => Ok(()),
+        false => Err(LayoutChangeError::HasShares),
+    }
+}
+
 /// A machine that has just joined serves even if it could not fetch the keyring.
 async fn check_keyring(control: &Control, leaving: NodeId) -> Result<(), LayoutChangeError> {
+    if control.keyring.files.shares().is_sealed() {
+        return Ok(());
+    }
     let Some(machines) = control.health.report().await.machines else { return Ok(()) };
     let has_other_holder = machines.with_keyring.iter().any(|id| *id != leaving);
     let may_hold =

@@ -1,5 +1,6 @@
 //! Operations on the machines and drives of a cluster, and on the version that they run.
 
+pub mod authority;
 pub mod classes;
 pub mod dedication;
 pub mod drives;

@@ -7,6 +7,7 @@ use host::node::NodeStatus;
 use kv::KvError;
 pub use membership::nodes::NodeState;
 use membership::nodes::{self, Node, Role};
+use membership::{tokens, version};
 use objects::Leaving;
 use placement::DriveRole;
 use schemars::JsonSchema;
@@ -15,8 +16,14 @@ use types::{DriveId, ErrorKind, NodeId, UnixMillis};
 
 use crate::handles::{Control, NoCluster};
 use crate::operation::{Operation, OperationError, Progress};
+use crate::topology::authority::{self, AuthorityRequestError};
 use crate::topology::drives::{self, DriveInfo};
 use crate::topology::layout::{self, LayoutChangeError};
+
+const BAN_BEFORE_FINALIZE: &str = "Until `undercroft upgrade finalize`, a thief of this machine can pose as another one. \
+    If it was stolen, finalize and run `undercroft node stolen`.";
+const SECRET_RETIRED: &str = "The --join-secret admits no machine now, because the banned one has it too: give all \
+    machines a new one, or lift the ban.";
 
 /// Lists the machines of the cluster.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -54,7 +61,7 @@ pub struct DisableNode {
     pub id: NodeId,
 }
 
-/// Shuts a machine out. Repair rebuilds its data on the others.
+/// Shuts a machine out, voids the join tokens and the join secret, and replaces the authority. Repair rebuilds its data on the others.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct BanNode {
     /// The node's id.
@@ -142,6 +149,11 @@ pub enum NodesError {
     /// The node is shut out, but its writer sessions remain open.
     #[error("the node's writer sessions were not ended; repeat the request")]
     Sessions(#[source] KvError),
+    /// The node is shut out, but a thief of it could still pose as the cluster.
+    #[error(
+        "the machine is banned, but the certificate authority was not replaced; repeat the request"
+    )]
+    Authority(#[source] AuthorityRequestError),
     /// The metadata store failed.
     #[error(transparent)]
     Store(#[from] KvError),
@@ -153,6 +165,7 @@ impl OperationError for NodesError {
             Self::NoCluster(_) => ErrorKind::Invalid,
             Self::Node(error) => error.kind(),
             Self::Layout(error) => error.kind(),
+            Self::Authority(error) => error.kind(),
             Self::Sessions(error) | Self::Store(error) => error.kind(),
         }
     }
@@ -225,11 +238,22 @@ impl Operation for BanNode {
     type Reply = ChangedNode;
     type Error = NodesError;
 
-    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
-        let node = nodes::ban(&control.membership()?.records, self.id).await?;
+    async fn run(self, control: &Control, progress: &Progress) -> Result<Self::Reply, Self::Error> {
+        let records = &control.membership()?.records;
+        let node = nodes::ban(records, self.id).await?;
+        tokens::revoke_unused(records).await?;
+        let had_secret = !node.trust().retired_secrets.is_empty();
         let changed = assign_role(control, node, DriveRole::Out).await?;
         end_sessions(control, self.id).await?;
-        Ok(changed)
+        let mut notes = Vec::new();
+        if version::used(&*control.kv).await? < version::WITH_NODE_KEYS {
+            notes.push(BAN_BEFORE_FINALIZE);
+        } else {
+            let rotated = authority::rotate_after_ban(control, self.id, progress).await;
+            rotated.map_err(NodesError::Authority)?;
+        }
+        notes.extend(had_secret.then_some(SECRET_RETIRED));
+        Ok(ChangedNode { note: (!notes.is_empty()).then(|| notes.join(" ")), ..changed })
     }
 }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod backup_stream;
 pub mod client;
+pub mod locked;
 pub(crate) mod protocol;
 pub mod registry;
 mod socket;

@@ -52,6 +52,10 @@ impl ControlSocket {
         Ok(Self { listener, file: SocketFile { inode: inode(&path)?, path }, disk })
     }
 
+    pub(crate) async fn accept(&self) -> io::Result<UnixStream> {
+        Ok(self.listener.accept().await?.0)
+    }
+
     pub(crate) fn file(&self) -> SocketFile {
         self.file.clone()
     }
@@ -93,8 +97,8 @@ impl SocketServer {
     /// Never returns.
     pub(crate) async fn accept(&self, socket: &ControlSocket) {
         loop {
-            match socket.listener.accept().await {
-                Ok((stream, _)) => self.start_answer(stream),
+            match socket.accept().await {
+                Ok(stream) => self.start_answer(stream),
                 Err(error) => {
                     tracing::warn!(%error, "the control socket cannot accept a connection");
                     self.control.runtime.clock.sleep(ACCEPT_PAUSE).await;

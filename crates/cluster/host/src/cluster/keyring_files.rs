@@ -6,11 +6,16 @@ use std::sync::Arc;
 use objects::Engine;
 
 use super::Cluster;
-use crate::keyring::{DriveMount, KeyringFiles, OpenDrive};
+use crate::keyring::{DriveMount, KeyringFiles, MachineShares, OpenDrive};
 
 impl Cluster {
-    /// The keyring's file at `path`. It gets no copies on the drives if it `is_own`: the operator named it.
-    pub fn keyring_files(&self, path: PathBuf, is_own: bool, engine: Engine) -> KeyringFiles {
+    /// The keyring's file at `path`. It gets no copies on the drives if the operator named it.
+    pub fn keyring_files(
+        &self,
+        path: PathBuf,
+        shares: Arc<MachineShares>,
+        engine: Engine,
+    ) -> KeyringFiles {
         let (carrier, places) = (self.carrier.clone(), self.places.clone());
         let keys = engine.bucket_keys().clone();
         let drives = move || -> Vec<OpenDrive> {
@@ -24,7 +29,11 @@ impl Cluster {
             carrier.drives().into_iter().filter_map(open).collect()
         };
         let (disk, runtime) = (self.maker.disk().clone(), self.maker.runtime().clone());
-        KeyringFiles::new(path, is_own, Box::new(drives), keys, disk, runtime)
-            .in_home(self.maker.files())
+        let files = KeyringFiles::new(path, shares, Box::new(drives), keys, disk, runtime);
+        let files = files.in_home(self.maker.files());
+        match self.node {
+            Some(node) => files.with_share_places(self.record.id.clone(), node),
+            None => files,
+        }
     }
 }

@@ -14,7 +14,7 @@ use runtime::{Clock, Progress, Worker};
 use tenancy::formats::is_format_3;
 
 use super::{Cluster, Found, Places, look_at};
-use crate::home::{self, CopyOwner, DriveSet, MachineFiles, Sealing};
+use crate::home::{self, CopyKey, CopyOwner, DriveSet, KeyringSource, MachineFiles, Sealing};
 use crate::keyring::KeyringFiles;
 use crate::metadata::Marker;
 use crate::places::{META_INSIDE, SINGLE};
@@ -45,7 +45,7 @@ pub struct CopyKeeper {
     sources: Arc<CopySources>,
     kv: Arc<dyn Kv>,
     clock: Arc<dyn Clock>,
-    seen: Option<(DriveSet, Option<KeyId>)>,
+    seen: Option<(DriveSet, Option<(KeyId, KeyringSource)>)>,
     verify_at: Duration,
 }
 
@@ -93,12 +93,19 @@ impl CopySources {
             open: open.filter_map(|id| Some((id, self.places.get(id).path?))).collect(),
             members: layout.drives.iter().map(|drive| drive.id).collect(),
             is_keyring_kept: holders.is_off_the_drives
-                || holders.drives.iter().any(|id| layout.drive(*id).is_some()),
+                || holders.drives.iter().any(|id| layout.drive(*id).is_some())
+                || self.keyring.has_shares_within(&layout),
         };
+        if let Some(key) = self.keyring.shares().sealing_key() {
+            return (drives, Sealing::Under(CopyKey { key, source: KeyringSource::Shares }));
+        }
         // A keyring is durable before the keychain has it.
         let sealing = match (self.may_seal && is_format_3, self.keyring.keychain().keyring()) {
             (false, _) => Sealing::Plain,
-            (true, Some(keyring)) => Sealing::Under(keyring.newest(Purpose::Control).clone()),
+            (true, Some(keyring)) => {
+                let key = keyring.newest(Purpose::Control).clone();
+                Sealing::Under(CopyKey { key, source: KeyringSource::OwnFile })
+            }
             (true, None) => Sealing::Waiting,
         };
         (drives, sealing)

@@ -13,7 +13,7 @@ use anyhow::Context as _;
 use kv::lease::BatchIds;
 use kv::{Batch, Kv, control};
 use membership::nodes::{self, NodeError, NodeFacts, NodeState};
-use membership::{Records, version};
+use membership::{Records, tokens, version};
 use net::NodeAddress;
 use object_records::hold::{Adoption, Switch, switch_key};
 use placement::Drive;
@@ -127,7 +127,8 @@ async fn update_machines(
     restore: &ClusterRestore,
     speaks: u32,
 ) -> anyhow::Result<BTreeSet<NodeId>> {
-    for (id, url) in &restore.machines {
+    let members = restore.members();
+    for (id, url) in &members {
         // The machine corrects these facts when it starts.
         let address: NodeAddress = url.parse()?;
         let (name, zone) = (label_of(&address.host), String::new());
@@ -147,14 +148,17 @@ async fn update_machines(
             nodes::enable(records, *id).await?;
         }
     }
+    restore.trust.correct_records(records).await?;
+    // A token of the backup may have been used, revoked or stolen since.
+    tokens::revoke_unused(records).await?;
     let mut departed = nodes::list(records).await?;
-    departed.retain(|node| !restore.machines.contains_key(&node.id));
+    departed.retain(|node| !members.contains_key(&node.id));
     for node in departed.iter().filter(|node| node.state.is_trusted()) {
         tracing::warn!(node = %node.id, "a machine has left the cluster since the backup, and is banned");
-        if let Err(NodeError::LastActive(_)) = nodes::ban(records, node.id).await {
+        if let Err(NodeError::LastActive(_)) = nodes::ban_departed(records, node.id).await {
             nodes::enable(records, restore.origin).await?;
         }
-        nodes::ban(records, node.id).await?;
+        nodes::ban_departed(records, node.id).await?;
     }
     Ok(departed.into_iter().map(|node| node.id).collect())
 }
@@ -171,7 +175,7 @@ async fn changes(
     if let Some(adoption) = switch.adoption.as_mut().filter(|adoption| adoption.is_first_start) {
         adoption.is_first_start = false;
         adoption.awaited.retain(|id| *id == STILL_TO_JOIN);
-        adoption.awaited.extend(restore.iter().flat_map(|it| it.machines.keys().copied()));
+        adoption.awaited.extend(restore.iter().flat_map(|it| it.members().into_keys()));
         // A schedule makes its first backup while the cluster still forms. The restored cluster must not wait again.
         if let Some((record, revision)) = read_record(kv).await?
             && !record.forming.is_empty()

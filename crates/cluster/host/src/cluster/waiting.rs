@@ -27,6 +27,9 @@ pub enum StartOutdated {
     /// A machine without a replica holds no lock while it waits, so a restore may run beside it.
     #[error("a command has replaced this machine's metadata, so the start begins again")]
     MetadataReplaced,
+    /// It has shown while the start waited for shares.
+    #[error("this machine has started on an old copy of its drives, so the start begins again")]
+    OldCopy,
 }
 
 impl Opener<'_> {

@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use keys::{Keyring, Part};
+use keys::Keyring;
 use runtime::disk::Disk;
 use shards::Store;
 use zeroize::Zeroizing;
 
-use super::copy::{CopyOwner, FileSet, MachineCopy};
+use super::copy::{CopyKey, CopyOwner, FileSet, MachineCopy};
 use super::names::{self, CERTIFICATE, CLOCK, FACTS, KEYS, MARKER, OLD_KEYS_COPY, REMADE};
 use super::{Content, HomePaths, HomeWitness, check_private};
 use crate::places::{META_INSIDE, SINGLE};
@@ -116,7 +116,13 @@ pub(super) fn content(disk: &dyn Disk, paths: &HomePaths) -> anyhow::Result<Cont
         files.0.extend(keys.map(|text| (KEYS.to_owned(), text.to_string())));
     }
     let generation = copies.newest().map_or(0, |copy| copy.generation);
-    Ok(Content { files, generation, key, witness, ..Content::default() })
+    let locked =
+        copies.newest().filter(|copy| copy.is_sealed_by_shares() && key.is_none()).cloned();
+    let mut content = Content { files, generation, key, locked, witness, ..Content::default() };
+    if content.key.is_some() {
+        content.drop_emptied_secrets();
+    }
+    Ok(content)
 }
 
 /// The newest copy of the access keys that an older program left.
@@ -187,7 +193,11 @@ impl<'a> FoundCopies<'a> {
     }
 
     /// All files of the newest copy, and the key if it is sealed.
-    fn open(&self, disk: &dyn Disk, paths: &HomePaths) -> anyhow::Result<(FileSet, Option<Part>)> {
+    fn open(
+        &self,
+        disk: &dyn Disk,
+        paths: &HomePaths,
+    ) -> anyhow::Result<(FileSet, Option<CopyKey>)> {
         let Some(newest) = self.newest() else { return Ok(Default::default()) };
         let Some(sealed) = &newest.sealed else { return Ok((newest.files.clone(), None)) };
         let path = paths.keyring.as_ref().unwrap_or(&sealed.keyring);
@@ -203,6 +213,8 @@ impl<'a> FoundCopies<'a> {
             self.base().filter(|base| base.sealed.is_none() && !paths.is_on_a_drive(self.home));
         let (mut files, key) = match (unseal(), plain_home) {
             (Ok((files, key)), _) => (files, Some(key)),
+            // The start opens them once it has the keyring.
+            (Err(_), _) if sealed.by_shares => (FileSet::default(), None),
             (Err(_), Some(base)) => (base.files.clone(), None),
             (Err(error), None) => anyhow::bail!(
                 "this machine's secrets are sealed, and the keyring {} does not open them: {error:#}. Nothing was changed. \

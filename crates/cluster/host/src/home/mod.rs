@@ -18,18 +18,20 @@ mod spread;
 mod tests;
 mod witness;
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
-use keys::Part;
+use keys::Keyring;
 use runtime::disk::Disk;
 use runtime::off_the_runtime;
+use types::DriveId;
 use zeroize::Zeroizing;
 
-pub(crate) use copy::CopyOwner;
-use copy::FileSet;
+pub(crate) use copy::{CopyKey, CopyOwner, KeyringSource};
+use copy::{FileSet, MachineCopy};
 pub(crate) use find::copy_marker;
 pub use find::{choose_among, has_copies, read_public};
 pub(crate) use modes::check_private;
@@ -77,7 +79,9 @@ struct Content {
     /// Rises with each change.
     generation: u64,
     /// Seals the secrets on the drives.
-    key: Option<Part>,
+    key: Option<CopyKey>,
+    /// The newest copy, while its secrets wait for the keyring.
+    locked: Option<MachineCopy>,
     /// Set while a change is only in memory.
     is_unsaved: bool,
     witness: HomeWitness,
@@ -90,7 +94,8 @@ impl HomePaths {
         self.keyring.as_deref().is_some_and(is_apart)
     }
 
-    fn is_on_a_drive(&self, path: &Path) -> bool {
+    /// Whether `path` lies in one of the drives, by its spelling.
+    pub fn is_on_a_drive(&self, path: &Path) -> bool {
         self.drives.iter().any(|drive| lies_in(path, drive))
     }
 
@@ -131,6 +136,42 @@ impl MachineFiles {
         Ok(())
     }
 
+    /// Whether the secrets are missing, because shares hold the keyring that opens them.
+    pub fn is_locked(&self) -> bool {
+        self.content().locked.is_some()
+    }
+
+    /// Whether shares held the keyring when the secrets were last written.
+    pub(crate) fn were_sealed_by_shares(&self) -> bool {
+        let content = self.content();
+        let is_of_shares = |key: &CopyKey| key.source == KeyringSource::Shares;
+        content.locked.is_some() || content.key.as_ref().is_some_and(is_of_shares)
+    }
+
+    /// Opens the secrets, and returns whether none is missing now.
+    pub fn unlock(&self, keyring: &Keyring) -> bool {
+        let content = &mut *self.content();
+        let Some(copy) = &content.locked else { return true };
+        let Some((secrets, key)) = copy.unseal(keyring) else { return false };
+        for (name, text) in &secrets.0 {
+            // A file in the home is an operator's replacement.
+            if !self.paths().is_operators(&self.path(name)) {
+                content.files.0.entry(name.clone()).or_insert_with(|| text.clone());
+            }
+        }
+        content.key = Some(key);
+        content.locked = None;
+        content.drop_emptied_secrets();
+        true
+    }
+
+    /// Adds a secret that the first pass over the drives stores.
+    pub(crate) fn put_later(&self, name: &str, text: &str) {
+        let mut content = self.content();
+        content.set(name, text);
+        content.is_unsaved = true;
+    }
+
     /// Where the files are.
     pub fn paths(&self) -> &HomePaths {
         &self.0.paths
@@ -144,6 +185,17 @@ impl MachineFiles {
     /// The path of the file `name` in the home.
     pub fn path(&self, name: &str) -> PathBuf {
         self.paths().file(name)
+    }
+
+    /// The drives whose disks were replaced, each with the time at which its present disk was made. Does not block.
+    pub(crate) fn remade_drives(&self) -> BTreeMap<DriveId, u64> {
+        #[derive(serde::Deserialize)]
+        struct RemadeTimes {
+            made_at_ms: BTreeMap<DriveId, u64>,
+        }
+        let times =
+            self.get(REMADE).and_then(|text| serde_json::from_str::<RemadeTimes>(&text).ok());
+        times.map(|times| times.made_at_ms).unwrap_or_default()
     }
 
     /// The text of the file `name`. Does not block.
@@ -162,7 +214,8 @@ impl MachineFiles {
         let is_attached = spreader.get().is_some();
         if self.get(name).is_none_or(|known| *known != text) {
             let is_deferred = is_attached
-                || (names::is_secret(name) && paths.may_seal() && paths.is_on_a_drive(&paths.home));
+                || (names::is_secret(name) && paths.may_seal() && paths.is_on_a_drive(&paths.home))
+                || (names::is_secret(name) && name != CERTIFICATE && self.were_sealed_by_shares());
             if !is_deferred {
                 write_path(&**disk, &self.path(name), text.as_bytes()).with_context(cannot)?;
             }
@@ -213,6 +266,11 @@ impl MachineFiles {
 }
 
 impl Content {
+    /// A sealed secret has no file that an operator could delete, so an empty file stands for that.
+    fn drop_emptied_secrets(&mut self) {
+        self.files.0.retain(|name, text| !(names::is_secret(name) && text.trim().is_empty()));
+    }
+
     fn set(&mut self, name: &str, text: &str) {
         if self.files.0.get(name).is_none_or(|known| known != text) {
             self.files.0.insert(name.to_owned(), text.to_owned());

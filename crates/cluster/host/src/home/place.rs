@@ -1,17 +1,16 @@
 //! Brings one directory up to date: the home, or `meta` on a drive. Every call blocks.
 
-use std::io::{self, ErrorKind, IoSlice};
-use std::os::unix::fs::MetadataExt as _;
+use std::io;
 use std::path::{Path, PathBuf};
 
-use runtime::disk::{Disk, File};
+use runtime::disk::Disk;
 
 use super::copy::MachineCopy;
 use super::marked_store::may_be_move;
 use super::names::{self, COPY, MARKER, OLD_KEYS_COPY, RESTORE_NOTE};
 use super::{Content, HomePaths};
 use crate::places::BACKUPS;
-use crate::small_file::{TEXT_MAX_BYTES, read_text, write_mounted};
+use crate::small_file::{read_text, shred, write_mounted};
 
 pub(super) struct CopyPlace<'a> {
     pub(super) disk: &'a dyn Disk,
@@ -36,10 +35,7 @@ impl CopyPlace<'_> {
         if next.is_home {
             self.export(base, next)?;
         }
-        let is_sealed_now = next.sealed.is_some() && found.is_some_and(|it| it.sealed.is_none());
-        let plain = is_sealed_now.then(|| self.open_to_erase(&self.dir.join(COPY))).flatten();
         next.write(self.disk, self.dir, &|| self.is_mounted())?;
-        erase(plain);
         let was_home = found.is_some_and(|found| found.is_home);
         for name in names::possible_in(self.disk, self.dir) {
             let path = if next.is_home { self.paths.file(&name) } else { self.dir.join(&name) };
@@ -105,31 +101,7 @@ impl CopyPlace<'_> {
         Ok(())
     }
 
-    /// Removes a file and what a crash left of its next version, and overwrites their bytes.
     fn shred(&self, path: &Path) -> io::Result<()> {
-        let both: [PathBuf; 2] = [path.to_owned(), path.with_added_extension("new")];
-        for path in both.iter().filter(|path| !self.paths.is_operators(path)) {
-            let file = self.open_to_erase(path);
-            match self.disk.remove(path) {
-                Err(error) if error.kind() == ErrorKind::NotFound => continue,
-                removed => removed?,
-            }
-            self.disk.sync_dir(path.parent().unwrap_or(self.dir))?;
-            erase(file);
-        }
-        Ok(())
+        if self.paths.is_operators(path) { Ok(()) } else { shred(self.disk, path) }
     }
-
-    /// `None` for a link: its bytes also belong to another name, such as an operator's backup.
-    fn open_to_erase(&self, path: &Path) -> Option<Box<dyn File>> {
-        path.symlink_metadata().ok().filter(|it| it.is_file() && it.nlink() == 1)?;
-        self.disk.open(path, true).ok()
-    }
-}
-
-/// Overwrites a file that has lost its name. Best effort: a file system or an SSD may keep the old blocks anyway.
-fn erase(file: Option<Box<dyn File>>) {
-    let Some(file) = file else { return };
-    let zeroes = vec![0; file.len().unwrap_or(0).min(TEXT_MAX_BYTES) as usize];
-    let _ = file.write_at(&[IoSlice::new(&zeroes)], 0).and_then(|()| file.sync());
 }

@@ -7,12 +7,11 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
-use keys::Part;
 use runtime::Runtime;
 use shards::Store;
 use types::DriveId;
 
-use super::copy::{CopyOwner, MachineCopy};
+use super::copy::{CopyKey, CopyOwner, KeyringSource, MachineCopy};
 use super::marked_store::{MarkedStore, may_be_move};
 use super::names::MARKER;
 use super::place::CopyPlace;
@@ -41,7 +40,7 @@ pub(crate) struct DriveSet {
 /// How secrets lie on the drives.
 pub(crate) enum Sealing {
     Plain,
-    Under(Part),
+    Under(CopyKey),
     /// They are to be sealed, and this process lacks the keyring. The drives get no new copies meanwhile.
     Waiting,
 }
@@ -107,6 +106,8 @@ impl MachineFiles {
         runtime: Runtime,
         look: impl Fn() -> (DriveSet, Sealing) + Send + Sync + 'static,
     ) -> anyhow::Result<()> {
+        // A pass would replace the sealed secrets by none.
+        anyhow::ensure!(!self.is_locked(), "this machine's secrets are still sealed");
         let paths = self.paths();
         let inode = |dir: &Path| dir.metadata().ok().map(|dir| (dir.dev(), dir.ino()));
         let home = inode(&paths.home);
@@ -252,7 +253,7 @@ impl MachineFiles {
             Sealing::Under(key) => Some(key),
             Sealing::Waiting => return content.key.is_none(),
         };
-        if key.as_ref().map(Part::id) != content.key.as_ref().map(Part::id) {
+        if key.as_ref().map(CopyKey::id) != content.key.as_ref().map(CopyKey::id) {
             content.key = key;
             content.generation += 1;
         }
@@ -350,7 +351,9 @@ impl MachineFiles {
             files: content.files.clone(),
             sealed: None,
         };
-        if let (Some(key), Some(_)) = (&content.key, &target.drive) {
+        let is_covered =
+            |key: &&CopyKey| key.source == KeyringSource::Shares || target.drive.is_some();
+        if let Some(key) = content.key.as_ref().filter(is_covered) {
             let keyring = self.paths().keyring.as_ref().context("the keyring has no file")?;
             copy.seal(key, keyring, &*spreader.runtime.entropy)?;
         }

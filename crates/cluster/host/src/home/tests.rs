@@ -103,6 +103,7 @@ impl Machine {
             may_roll_back,
         };
         let key = self.keyring.as_ref().map(|keyring| keyring.newest(Purpose::Control).clone());
+        let key = key.map(|key| CopyKey { key, source: KeyringSource::OwnFile });
         let look = move || (drives.clone(), key.clone().map_or(Sealing::Plain, Sealing::Under));
         let owner = CopyOwner { cluster: "c".to_owned(), node: Some(self.node) };
         files.attach(owner, marker, Runtime::real(), look).expect("copied");

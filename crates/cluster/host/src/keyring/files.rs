@@ -1,26 +1,36 @@
 //! Keeps the keyring of a running server and its files in step. A keyring is durable before the process uses it.
 
+use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bucket_keys::BucketKeys;
+use key_shares::Holder;
 use keys::Keyring;
+use membership::nodes::KeyCustody;
+use placement::Layout;
 use runtime::Runtime;
 use runtime::disk::Disk;
 use tenancy::{Keychain, RotationError, RotationKind};
-use types::ErrorKind;
+use types::{DriveId, ErrorKind, NodeId};
 
 use super::copies::{DriveList, KeyringCopies};
 use super::places;
+use super::shares::{HomePlace, MachineShares, ShareHoldings, SharePlaces};
 use super::traces::KeyringTraces;
 use crate::holders::CopyHolders;
 use crate::home::{KEYRING, MARKER, MachineFiles};
+use crate::places::META_INSIDE;
 
-/// The keyring's file on this machine, and its copies.
+/// The keyring's file on this machine and its copies, or the shares that replace them.
 pub struct KeyringFiles {
     path: PathBuf,
     copies: KeyringCopies,
+    shares: Arc<MachineShares>,
+    /// `None` with `dev`.
+    share_places: Option<SharePlaces>,
     traces: KeyringTraces,
     fault: Mutex<Option<String>>,
     bucket_keys: BucketKeys,
@@ -55,18 +65,20 @@ impl RenewError {
 impl KeyringFiles {
     pub(crate) fn new(
         path: PathBuf,
-        is_own: bool,
+        shares: Arc<MachineShares>,
         drives: DriveList,
         bucket_keys: BucketKeys,
         disk: Arc<dyn Disk>,
         runtime: Runtime,
     ) -> Self {
-        let own_file = is_own.then(|| path.clone());
+        let own_file = (shares.custody() == KeyCustody::OwnFile).then(|| path.clone());
         let copies = KeyringCopies::new(own_file, drives, disk.clone(), runtime.clock.clone());
         let (traces, fault) = (KeyringTraces::default(), Mutex::default());
         Self {
             path,
             copies,
+            shares,
+            share_places: None,
             traces,
             fault,
             bucket_keys,
@@ -80,6 +92,92 @@ impl KeyringFiles {
     /// Lets a default file follow the metadata directory of `files`.
     pub(crate) fn in_home(self, files: &MachineFiles) -> Self {
         Self { home: Some(files.clone()), ..self }
+    }
+
+    /// Lets the machine `node` of `cluster` hold shares. Blocks.
+    pub(crate) fn with_share_places(self, cluster: String, node: NodeId) -> Self {
+        let home = self.home.as_ref().and_then(|files| {
+            let paths = files.paths();
+            let inode = |dir: &Path| dir.metadata().ok().map(|dir| (dir.dev(), dir.ino()));
+            let is_meta = |drive: &PathBuf| {
+                let meta = drive.join(META_INSIDE);
+                meta == paths.home || inode(&meta).is_some_and(|it| Some(it) == inode(&paths.home))
+            };
+            let is_apart = runtime::off_the_runtime(|| !paths.drives.iter().any(is_meta));
+            let is_off_the_drives = !paths.is_on_a_drive(&paths.home);
+            is_apart.then(|| HomePlace { dir: paths.home.clone(), is_off_the_drives })
+        });
+        let places = SharePlaces::new(cluster, node, home, self.disk.clone(), self.runtime.clone());
+        Self { share_places: Some(places), ..self }
+    }
+
+    /// This machine's part in the shares.
+    pub fn shares(&self) -> &Arc<MachineShares> {
+        &self.shares
+    }
+
+    pub(super) fn share_places(&self) -> Option<&SharePlaces> {
+        self.share_places.as_ref()
+    }
+
+    /// The shares on this machine's disks. Does not block.
+    pub fn share_holdings(&self) -> ShareHoldings {
+        let keyring = self.keychain().keyring();
+        let holdings = self.share_places.as_ref().zip(keyring).map(|(places, keyring)| {
+            places.holdings(&self.shares, &keyring, self.copies.open_drives())
+        });
+        let is_sealed = self.shares.is_sealed();
+        let has_plain = !self.holders().drives.is_empty();
+        ShareHoldings { is_sealed, has_plain, ..holdings.unwrap_or_default() }
+    }
+
+    /// A sentence for each place that cannot take its share. Does not block.
+    pub fn share_failures(&self) -> Vec<String> {
+        self.share_places.iter().flat_map(SharePlaces::failures).collect()
+    }
+
+    /// The share files that were damaged lately, and replaced. Does not block.
+    pub fn replaced_shares(&self) -> Vec<PathBuf> {
+        self.share_places.iter().flat_map(SharePlaces::replaced_files).collect()
+    }
+
+    /// Whether the shares need no drive that has left `layout`. Does not block.
+    pub(crate) fn has_shares_within(&self, layout: &Layout) -> bool {
+        let is_member = |holder| match holder {
+            Holder::Drive(id) => layout.drive(id).is_some(),
+            Holder::Machine(id) | Holder::Outside(id) => {
+                layout.drives.iter().any(|it| it.node == id)
+            }
+        };
+        let is_stored = !self.share_holdings().epochs.is_empty() || self.drive_ids().is_empty();
+        is_stored && self.shares.has_settled_with(is_member)
+    }
+
+    pub(super) fn drive_ids(&self) -> Vec<DriveId> {
+        self.copies.open_drives().into_iter().map(|drive| drive.id).collect()
+    }
+
+    pub(super) fn remade_drives(&self) -> BTreeMap<DriveId, u64> {
+        self.home.as_ref().map(MachineFiles::remade_drives).unwrap_or_default()
+    }
+
+    /// Whether a start would find the keyring in plain: on each open drive, or in the operator's file.
+    pub(super) fn has_plain_copy(&self) -> bool {
+        let holders = self.holders();
+        match self.is_own() {
+            true => holders != CopyHolders::default(),
+            false => self.drive_ids().iter().all(|id| holders.drives.contains(id)),
+        }
+    }
+
+    /// Writes the keyring in plain from now on.
+    pub(super) async fn return_to_plain(&self) -> anyhow::Result<()> {
+        if let Some(keyring) = self.keychain().keyring() {
+            self.store_plain(&keyring)?;
+            self.shares.unseal();
+            self.spread().await;
+        }
+        Ok(())
     }
 
     /// The machine's files, if the keyring's file lies among them.
@@ -109,10 +207,11 @@ impl KeyringFiles {
         self.fault.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The keyrings on the drives, although the operator named a file. Does not block.
+    /// The secrets on the drives in plain, although the operator named a file, or shares hold the keyring. Does not block.
     pub fn leftovers(&self) -> Vec<PathBuf> {
         let (mut found, own) = (self.traces.leftovers(), std::path::absolute(&self.path).ok());
         found.retain(|path| std::path::absolute(path).ok() != own);
+        found.extend(self.share_places.iter().flat_map(SharePlaces::leftovers));
         found
     }
 
@@ -130,9 +229,10 @@ impl KeyringFiles {
         &self.bucket_keys
     }
 
-    /// The places that hold this process's keyring; none while it is missing. Does not block.
+    /// The places that hold this process's keyring in plain; none while it is missing. Does not block.
     pub fn holders(&self) -> CopyHolders {
-        self.keychain().keyring().map(|keyring| self.copies.holders(&keyring)).unwrap_or_default()
+        let keyring = self.keychain().keyring().filter(|_| !self.shares.is_sealed());
+        keyring.map(|keyring| self.copies.holders(&keyring)).unwrap_or_default()
     }
 
     /// The places that hold the machine's own files. Does not block.
@@ -146,6 +246,15 @@ impl KeyringFiles {
     /// When the file cannot be used or written, or the metadata store does not answer.
     pub(super) async fn open(&self) -> anyhow::Result<()> {
         if self.keychain().has_keyring().await? {
+            if let Some(unlocked) = self.shares.keyring() {
+                // Shares or a peer have it durably, and a machine with full disks must start.
+                if !self.shares.is_sealed() {
+                    self.store_plain(&unlocked)?;
+                }
+                if self.use_keyring(Keyring::clone(&unlocked)).await? {
+                    return Ok(());
+                }
+            }
             // A copy or another machine may replace a damaged file.
             if let Err(error) = places::read(&self.path) {
                 tracing::error!("the keyring cannot be used: {error:#}");
@@ -201,18 +310,31 @@ impl KeyringFiles {
     }
 
     async fn adopt(&self, keyring: Keyring) -> anyhow::Result<bool> {
-        self.store(&keyring)?;
+        self.store(&keyring).await?;
+        self.use_keyring(keyring).await
+    }
+
+    async fn use_keyring(&self, keyring: Keyring) -> anyhow::Result<bool> {
         let is_adopted = self.keychain().adopt(keyring).await?;
         self.spread().await;
         Ok(is_adopted)
     }
 
-    /// Brings the copies up to date.
+    /// Brings the copies and the shares up to date.
     pub(super) async fn spread(&self) {
-        if let Some(keyring) = self.keychain().keyring() {
+        let Some(keyring) = self.keychain().keyring() else { return };
+        self.shares.set_keyring(keyring.clone());
+        if !self.shares.is_sealed() {
             self.copies.spread(&keyring).await;
-            let (drives, clock) = (self.copies.open_drives(), &*self.runtime.clock);
-            self.traces.refresh(drives, (&keyring, self.is_own()), &self.disk, clock).await;
+        }
+        self.spread_shares(&keyring).await;
+        let (drives, clock) = (self.copies.open_drives(), &*self.runtime.clock);
+        self.traces.refresh(drives, (&keyring, self.is_own()), &self.disk, clock).await;
+    }
+
+    async fn spread_shares(&self, keyring: &Keyring) {
+        if let Some(places) = &self.share_places {
+            places.spread(&self.shares, keyring, self.copies.open_drives()).await;
         }
     }
 
@@ -221,14 +343,31 @@ impl KeyringFiles {
         let arrivals = self.home_of_file().and_then(MachineFiles::home_arrivals);
         if let (Some(arrivals), Some(keyring)) = (arrivals, self.keychain().keyring())
             && self.written_at.swap(arrivals, Ordering::Relaxed) != arrivals
-            && let Err(error) = self.store(&keyring)
+            && !self.shares.is_sealed()
+            && let Err(error) = self.store_plain(&keyring)
         {
             tracing::warn!("only the copies have the keyring: {error:#}");
         }
     }
 
-    /// Makes `keyring` durable: in the file, or in a copy while the file's disk is away.
-    fn store(&self, keyring: &Keyring) -> anyhow::Result<()> {
+    /// Makes `keyring` durable, unless this machine holds neither it nor a share.
+    async fn store(&self, keyring: &Keyring) -> anyhow::Result<()> {
+        let Some(places) = self.share_places.as_ref().filter(|_| self.shares.is_sealed()) else {
+            return self.store_plain(keyring);
+        };
+        let is_holder = !self.share_holdings().epochs.is_empty();
+        self.spread_shares(keyring).await;
+        let holdings = places.holdings(&self.shares, keyring, self.copies.open_drives());
+        anyhow::ensure!(
+            !is_holder || !holdings.epochs.is_empty(),
+            "no drive takes the sealed keyring: {}",
+            places.failures().join("; ")
+        );
+        Ok(())
+    }
+
+    /// Writes `keyring` into the file, or into a copy while the file's disk is away.
+    fn store_plain(&self, keyring: &Keyring) -> anyhow::Result<()> {
         let exists =
             |path: &Path| runtime::off_the_runtime(|| self.disk.exists(path).unwrap_or(false));
         let mut path = self.path.clone();
@@ -254,7 +393,7 @@ impl KeyringFiles {
         let keyring = keychain.keyring().ok_or(RotationError::NoKeyring)?;
         keychain.admit_rotation(kind).await?;
         let renewed = keyring.renewed(&*self.runtime.entropy);
-        self.store(&renewed).map_err(RenewError::File)?;
+        self.store(&renewed).await.map_err(RenewError::File)?;
         keychain.announce(renewed, kind).await?;
         self.spread().await;
         Ok(())

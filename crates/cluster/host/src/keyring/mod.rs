@@ -1,7 +1,7 @@
 //! The cluster's keyring on this machine: `keyring.json`. The first machine creates it, and the others fetch it from their peers.
 //!
 //! `places.rs` reads and writes a file, `files.rs` decides which keyring the process uses, `copies.rs` keeps a copy on each drive, and
-//! `rotation.rs` fetches and replaces keys. `tenancy/src/keychain/keyring.rs` says why the keyring is a file.
+//! `rotation.rs` fetches and replaces keys. Once `shares` hold the keyring, no file has it in plain. `tenancy/src/keychain/keyring.rs` says why the keyring is a file.
 
 mod copies;
 mod files;
@@ -9,6 +9,7 @@ mod places;
 mod root_keys;
 mod rotation;
 mod secret_fields;
+mod shares;
 #[cfg(test)]
 mod tests;
 mod traces;
@@ -24,9 +25,14 @@ use tenancy::{Credentials, Keychain};
 
 pub(crate) use copies::{DriveMount, OpenDrive};
 pub use files::{KeyringFiles, RenewError};
-pub use places::{COPY, parse, read, read_saved, usable, write as install, write_copy};
+pub use places::{COPY, at_rest, parse, read, read_saved, usable, write as install, write_copy};
 pub use root_keys::{record_root_keys, recorded_root_keys};
 pub use rotation::{Alone, KeyringProgress, KeyringRotation, OtherMachines};
+pub use shares::{
+    AllHoldings, FoundShares, HolderPlan, HolderShortage, KeyReply, KeyRequest, MachineShares,
+    SHARES, SavedCopy, ShareHoldings, SharesError, SharesProgress, SharesRecord, UnlockFile,
+    open_at_rest,
+};
 pub use traces::{keyrings_on, last_key_ids};
 
 /// The keyring, and the secrets that it opens.

@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use keys::{Keyring, KeyringError, Purpose};
 use runtime::disk::Disk;
 
+use super::shares::open_at_rest;
+use crate::places::META_INSIDE;
 use crate::secrets::PrivateFile;
 
 /// The name of a copy, in the metadata directory of a drive.
@@ -62,6 +64,14 @@ pub fn write_copy(path: &Path, keyring: &Keyring, disk: &dyn Disk) -> anyhow::Re
 pub fn usable(path: &Path, copies: &[PathBuf]) -> Vec<Keyring> {
     let file = private_file(path, copies);
     file.read().ok().flatten().into_iter().chain(file.copies_newest_first()).collect()
+}
+
+/// The keyrings that a stopped machine opens by itself: those of [`usable`] in the file at `path` and on the `drives`, and
+/// then those of its shares. Blocks.
+pub fn at_rest(disk: &dyn Disk, path: &Path, drives: &[PathBuf]) -> Vec<Keyring> {
+    let dirs: Vec<_> = drives.iter().map(|drive| drive.join(META_INSIDE)).collect();
+    let copies: Vec<_> = dirs.iter().map(|dir| dir.join(COPY)).collect();
+    [usable(path, &copies), open_at_rest(disk, &dirs)].concat()
 }
 
 /// Writes the file durably. A keyring that would lose its newest keys by this is first saved under another name: it may belong to

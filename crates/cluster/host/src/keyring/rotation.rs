@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures::StreamExt as _;
+use futures::stream::BoxStream;
 use keys::{KeyId, Keyring};
 use kv::lease::BatchIds;
 use kv::{Cursor, Kv, KvError};
@@ -17,7 +19,11 @@ use tenancy::{Keychain, RotationKind, Stage};
 use tokio::sync::Mutex;
 use types::{NodeId, Revision, UnixMillis};
 
-use super::{KeyringFiles, RenewError, Secrets, root_keys, secret_fields};
+use super::shares::ShareLeader;
+use super::{
+    KeyReply, KeyRequest, KeyringFiles, RenewError, SavedCopy, Secrets, ShareHoldings,
+    SharesRecord, root_keys, secret_fields,
+};
 
 /// How often it looks.
 const LOOK: Duration = Duration::from_secs(2);
@@ -32,8 +38,19 @@ pub trait OtherMachines: Send + Sync + 'static {
     /// The texts of their keyrings, of those that answer and have one.
     async fn keyrings(&self) -> BTreeMap<NodeId, String>;
 
+    /// Asks all of them, and yields the replies as they arrive.
+    fn keys(&self, request: KeyRequest) -> BoxStream<'_, KeyReply>;
+
+    /// The shares of those that answer.
+    async fn holdings(&self) -> BTreeMap<NodeId, ShareHoldings>;
+
     /// Those that serve.
     async fn serving(&self) -> Result<Vec<NodeId>, KvError>;
+
+    /// Whether this is a server that can have no peers.
+    fn is_alone(&self) -> bool {
+        false
+    }
 }
 
 /// There are none.
@@ -45,8 +62,20 @@ impl OtherMachines for Alone {
         BTreeMap::new()
     }
 
+    fn keys(&self, _: KeyRequest) -> BoxStream<'_, KeyReply> {
+        futures::stream::empty().boxed()
+    }
+
+    async fn holdings(&self) -> BTreeMap<NodeId, ShareHoldings> {
+        BTreeMap::new()
+    }
+
     async fn serving(&self) -> Result<Vec<NodeId>, KvError> {
         Ok(Vec::new())
+    }
+
+    fn is_alone(&self) -> bool {
+        true
     }
 }
 
@@ -57,6 +86,8 @@ pub enum KeyringProgress {
     MissingHere,
     /// These machines lack the new keys. With none left, the keys come into use within seconds.
     MissingOn(Vec<NodeId>),
+    /// Shares hold the keyring, and the operator's copy lacks the new keys.
+    Unsaved,
     /// Records under the old keys are being resealed.
     Resealing,
 }
@@ -70,16 +101,18 @@ pub struct KeyringRotation {
     /// Those that were made while the cluster ran.
     pub access_keys: AccessKeys,
     /// Those of nodes, among which the cluster's authority is.
-    records: Records,
-    kv: Arc<dyn Kv>,
+    pub(super) records: Records,
+    pub(super) kv: Arc<dyn Kv>,
     writer: BatchIds,
-    runtime: Runtime,
-    others: Box<dyn OtherMachines>,
+    pub(super) runtime: Runtime,
+    pub(super) others: Box<dyn OtherMachines>,
     /// Who changes the file has it.
-    turn: Mutex<()>,
+    pub(super) turn: Mutex<()>,
     /// For how long keys stay in the file that nothing is sealed under any more.
     spare_kept: Duration,
     oldest_backup: OnceLock<OldestBackup>,
+    /// When the outside holder is tested next, on the monotonic clock.
+    pub(super) outside_test_at: parking_lot::Mutex<Duration>,
 }
 
 /// Gives the date of the oldest backup that this machine's schedules keep.
@@ -108,6 +141,7 @@ impl KeyringRotation {
             turn,
             spare_kept,
             oldest_backup: OnceLock::new(),
+            outside_test_at: parking_lot::Mutex::default(),
         }
     }
 
@@ -117,10 +151,11 @@ impl KeyringRotation {
         self.oldest_backup.get_or_init(|| Box::new(oldest));
     }
 
-    /// Its loops: the first one is for every machine, and the second for one of them at a time.
-    pub fn workers(self: &Arc<Self>) -> [Box<dyn Worker>; 2] {
+    /// Its loops: the first one is for every machine, and the others for one of them at a time.
+    pub fn workers(self: &Arc<Self>) -> [Box<dyn Worker>; 3] {
         let replacing = Replacing { custodian: self.clone(), has_looked: false };
-        [Box::new(Keeping(self.clone())), Box::new(replacing)]
+        let leader = ShareLeader { keyring: self.clone(), idle_at: None };
+        [Box::new(Keeping(self.clone())), Box::new(replacing), Box::new(leader)]
     }
 
     /// Makes new keys for the keyring. They are used once every machine has them.
@@ -144,9 +179,20 @@ impl KeyringRotation {
             Stage::Spreading(_) if !self.keychain.is_current().await? => {
                 Some(KeyringProgress::MissingHere)
             }
+            Stage::Spreading(_) if self.awaits_saved_copy().await? => {
+                Some(KeyringProgress::Unsaved)
+            }
             Stage::Spreading(keys) => Some(KeyringProgress::MissingOn(self.lacking(&keys).await?)),
             Stage::Sealing => Some(KeyringProgress::Resealing),
         })
+    }
+
+    /// With shares, the saved copy is the last resort, so it must have the new keys before they are used.
+    async fn awaits_saved_copy(&self) -> Result<bool, KvError> {
+        if !SharesRecord::read(&*self.kv).await?.is_sealed {
+            return Ok(false);
+        }
+        Ok(SavedCopy::is_current(&*self.kv, &self.keychain).await? != Some(true))
     }
 
     /// Which machines that serve lack one of these keys.
@@ -158,6 +204,20 @@ impl KeyringRotation {
         };
         serving.retain(|node| !keyrings.get(node).is_some_and(has_all));
         Ok(serving)
+    }
+
+    /// Uses an operator's saved `keyring` if this machine lacks keys, and returns whether it has all now.
+    ///
+    /// # Errors
+    /// When the keyring cannot be stored, or the store does not answer.
+    #[runtime::boxed]
+    pub async fn take_saved(&self, keyring: Keyring) -> anyhow::Result<bool> {
+        let _turn = self.turn.lock().await;
+        if !self.keychain.is_current().await? {
+            let own = self.keychain.keyring();
+            self.files.keep(own.map_or(keyring.clone(), |own| keyring.with_keys_of(&own))).await?;
+        }
+        Ok(self.keychain.is_current().await?)
     }
 
     /// Asks the other machines for a missing keyring at once, so that a new machine has it before it serves.
@@ -172,7 +232,7 @@ impl KeyringRotation {
     }
 
     /// Brings the keyring of this machine and its copies up to date.
-    async fn look(&self) -> anyhow::Result<()> {
+    pub(super) async fn look(&self) -> anyhow::Result<()> {
         let _turn = self.turn.lock().await;
         let (files, keychain) = (&self.files, &self.keychain);
         // First, because it needs no metadata.
@@ -189,6 +249,9 @@ impl KeyringRotation {
                 }
             }
             files.note_fault();
+        }
+        if keychain.keyring().is_some() {
+            self.follow_shares().await?;
         }
         let (spare, revision, since) = keychain.spare().await?;
         let is_due = self.runtime.clock.certain().0 >= since.0 + self.spare_kept.as_millis() as u64;
@@ -220,13 +283,16 @@ impl KeyringRotation {
     }
 
     /// Goes on with the replacement of the keyring's keys, if one is under way.
-    async fn go_on(&self) -> anyhow::Result<Progress> {
+    pub(super) async fn go_on(&self) -> anyhow::Result<Progress> {
         match self.keychain.stage().await? {
             Stage::Settled => Ok(Progress::Idle(LOOK)),
             Stage::Spreading(keys) => {
                 // Waits until this machine has copied the new keys to its drives.
                 let _turn = self.turn.lock().await;
-                if !self.keychain.is_current().await? || !self.lacking(&keys).await?.is_empty() {
+                if !self.keychain.is_current().await?
+                    || self.awaits_saved_copy().await?
+                    || !self.lacking(&keys).await?.is_empty()
+                {
                     return Ok(Progress::Idle(LOOK));
                 }
                 self.keychain.use_next(&keys).await?;
@@ -275,7 +341,7 @@ impl Worker for Keeping {
     }
 
     fn about(&self) -> &'static str {
-        "Fetches a missing keyring from the other machines, keeps a copy of it on each drive, and removes keys that nothing needs any more."
+        "Fetches a missing keyring from the other machines, keeps a copy or a share of it on each drive, and removes keys that nothing needs any more."
     }
 
     fn is_local(&self) -> bool {
@@ -350,6 +416,14 @@ mod tests {
             others.filter_map(|(node, keychain)| Some((*node, text(keychain)?))).collect()
         }
 
+        fn keys(&self, request: KeyRequest) -> BoxStream<'_, KeyReply> {
+            Alone.keys(request)
+        }
+
+        async fn holdings(&self) -> BTreeMap<NodeId, ShareHoldings> {
+            BTreeMap::new()
+        }
+
         async fn serving(&self) -> Result<Vec<NodeId>, KvError> {
             Ok(ALL.into_iter().filter(|node| *node != self.own).collect())
         }
@@ -395,7 +469,8 @@ mod tests {
             drives.open(&self.dir.path().join(node.to_string()).join("drive"));
             let keys = BucketKeys::open(kv.clone(), runtime.clone(), writer.clone(), sources).await;
             let (path, keys, disk) = (self.file(node), keys.expect("it opens"), Arc::new(RealDisk));
-            let files = KeyringFiles::new(path, false, drives.list(), keys, disk, runtime.clone());
+            let shares = crate::keyring::MachineShares::new(false, None, runtime.clone());
+            let files = KeyringFiles::new(path, shares, drives.list(), keys, disk, runtime.clone());
             let credentials = Credentials::default();
             let (of, known) = (writer.clone(), credentials.clone());
             let secrets = Secrets::open(kv.clone(), &runtime, of, known, files).await;

@@ -94,8 +94,8 @@ impl TestMachine {
             BucketKeys::open(self.kv.clone(), runtime.clone(), writer, KeySources::default());
         let (keys, path) = (keys.await.expect("it opens"), self.path(own.unwrap_or(FILE)));
         let drives = self.drives.clone().list();
-        let files =
-            KeyringFiles::new(path, own.is_some(), drives, keys, Arc::new(RealDisk), runtime);
+        let shares = super::MachineShares::new(own.is_some(), None, runtime.clone());
+        let files = KeyringFiles::new(path, shares, drives, keys, Arc::new(RealDisk), runtime);
         files.open().await.expect("it opens");
         files
     }

@@ -13,7 +13,7 @@ use runtime::Clock;
 use runtime::disk::Disk;
 use serde::{Deserialize, Serialize};
 
-use super::{DriveMount, OpenDrive};
+use super::{DriveMount, OpenDrive, SHARES};
 use crate::detached::on_thread;
 use crate::places::META_INSIDE;
 use crate::small_file::{read_file, write_mounted};
@@ -33,7 +33,8 @@ pub fn last_key_ids(disk: &dyn Disk, drive: &Path) -> Vec<KeyId> {
 pub fn keyrings_on(disk: &dyn Disk, drive: &Path) -> Vec<PathBuf> {
     let dir = drive.join(META_INSIDE);
     let names = disk.list(&dir).unwrap_or_default().into_iter().map(|entry| entry.name);
-    names.filter(|name| name.starts_with("keyring.")).map(|name| dir.join(name)).collect()
+    let is_plain = |name: &String| name.starts_with("keyring.") && !name.starts_with(SHARES);
+    names.filter(is_plain).map(|name| dir.join(name)).collect()
 }
 
 #[derive(Serialize, Deserialize)]

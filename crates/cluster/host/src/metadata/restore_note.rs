@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 use kv_raft::{ReplicaId, StoppedReplica};
+use membership::nodes::RememberedTrust;
 use runtime::disk::Disk;
 use serde::{Deserialize, Serialize};
 use types::{NodeId, UnixMillis};
@@ -60,9 +61,19 @@ pub(crate) struct ClusterRestore {
     pub(crate) lost: BTreeSet<NodeId>,
     /// The former `/authority`, for a backup that is older than that record.
     pub(crate) authority: Option<String>,
+    /// The newest keys and bans that the fenced machines remember.
+    #[serde(default, skip_serializing_if = "RememberedTrust::is_empty")]
+    pub(crate) trust: RememberedTrust,
 }
 
 impl ClusterRestore {
+    /// The `machines` without those that only a machine with an old list takes for members.
+    pub(crate) fn members(&self) -> BTreeMap<NodeId, String> {
+        let mut members = self.machines.clone();
+        members.retain(|id, _| *id == self.origin || !self.trust.has_shut_out(*id));
+        members
+    }
+
     pub(crate) fn id(&self) -> (u64, UnixMillis, NodeId) {
         (self.generation, self.made_at_ms, self.origin)
     }

@@ -1,18 +1,14 @@
-//! This node's own certificate: its renewal, its entry in the node's record, and the words for one that is out of date.
+//! The words for a certificate that is out of date, or that the peers refuse.
 //!
-//! Not here: which certificates of peers count (`net/src/roster.rs`).
+//! Not here: its renewal (`renewal.rs`), and which certificates of peers count (`net/src/roster.rs`).
 
 use std::path::Path;
 use std::time::Duration;
 
-use membership::Records;
-use membership::authority::{self, AuthorityError};
-use membership::nodes;
 use net::{LinkError, Refusal, Service, Tls, Validity};
 use runtime::disk::Disk;
-use tenancy::Keychain;
 use types::units::TimeSpan;
-use types::{ClusterId, NodeId, UnixMillis};
+use types::{NodeId, UnixMillis};
 
 use super::{Facts, Node, exchange};
 
@@ -89,6 +85,13 @@ fn certificate_trouble(fault: Option<String>, errors: &[(NodeId, LinkError)]) ->
              newest one that it knows: this machine runs on an old copy of its files. Start it with its current drives"
         ));
     }
+    let is_unknown = |error: &LinkError| *error == LinkError::Refused(Refusal::UnknownKey);
+    if let Some((peer, _)) = errors.iter().find(|(_, error)| is_unknown(error)) {
+        return Some(format!(
+            "node {peer} has no record of this machine's key. After a join that lasts a second. Otherwise see \
+             `undercroft status` on that node"
+        ));
+    }
     // A node of 0.3 refuses by a TLS alert, which reaches us only as text.
     let names_dates = |error: &LinkError| error.to_string().to_lowercase().contains("expired");
     let refusals = errors.iter().filter(|(_, error)| names_dates(error));
@@ -101,65 +104,6 @@ fn certificate_trouble(fault: Option<String>, errors: &[(NodeId, LinkError)]) ->
             "a certificate has expired: compare the machines' clocks, and upgrade those that run 0.3 or older{refusals}"
         )),
     }
-}
-
-/// Keeps the certificate of a running node current, and recorded.
-pub(super) struct Renewal {
-    pub(super) id: NodeId,
-    pub(super) cluster: ClusterId,
-    pub(super) records: Records,
-    /// Opens the cluster's authority.
-    pub(super) keychain: Keychain,
-    /// The end of the certificate that the node's record names.
-    pub(super) recorded_end: Option<UnixMillis>,
-}
-
-impl Renewal {
-    /// Renews the certificate if that is due, and records the one in use, which retires all older ones.
-    pub(super) async fn step(&mut self, node: &Node) -> anyhow::Result<()> {
-        let Some(tls) = node.directory.tls() else { return Ok(()) };
-        let renewed =
-            if is_due(node, tls.validity()) { self.renew(node, tls).await } else { Ok(()) };
-        let ends = tls.validity().ends;
-        if self.recorded_end != Some(ends) {
-            nodes::record_certificate(&self.records, self.id, ends).await?;
-            self.recorded_end = Some(ends);
-        }
-        renewed
-    }
-
-    async fn renew(&self, node: &Node, tls: &Tls) -> anyhow::Result<()> {
-        let authority = match authority::load(&self.records, &self.keychain, self.cluster).await {
-            // It comes when the keyring does.
-            Err(AuthorityError::Sealed) | Ok(None) => return Ok(()),
-            Ok(Some(authority)) => authority,
-            Err(error) => return Err(error.into()),
-        };
-        let life = node.described().certificate_life();
-        let identity = authority.issue(self.id, life, node.runtime.clock.now())?;
-        // Stored before it is shown: a peer that has seen it refuses the former one once that expires.
-        node.home.write_identity(&identity)?;
-        tls.renew(&identity)?;
-        // A connection that a peer has accepted only provisionally would be refused when it reads the new record.
-        node.directory.reconnect();
-        tracing::info!("the certificate of this node was renewed");
-        node.change_facts(super::WRITE_PATIENCE, |facts| {
-            facts.set_own_certificate(identity.validity())
-        })
-        .await
-    }
-}
-
-/// Whether to replace a certificate. The new one takes its dates from the clock, so a doubtful clock waits for evidence.
-fn is_due(node: &Node, validity: Validity) -> bool {
-    let clock = &node.runtime.clock;
-    if clock.now() < validity.begins {
-        // Either the clock was ahead at the last renewal, or it is behind now. Only a time server can tell.
-        return runtime::is_synchronised() == Some(true);
-    }
-    // Without a peer that could confirm the clock, it is all there is.
-    let now = if node.directory.hears_anybody() { clock.certain() } else { clock.now() };
-    now >= validity.renew_at()
 }
 
 #[cfg(test)]

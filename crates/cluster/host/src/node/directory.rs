@@ -6,7 +6,8 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard};
 use bytes::Bytes;
 use kv::line::{Line, Peers};
 use net::{
-    Call, Link, LinkError, Members, Membership, Message, NodeAddress, NodeStatus, Service, Tls,
+    Call, Fingerprint, KeyRule, Link, LinkError, Members, Membership, Message, NodeAddress,
+    NodeStatus, Service, Tls,
 };
 use runtime::Clock;
 use types::{NodeId, UnixMillis};
@@ -33,6 +34,12 @@ struct Known {
     formerly_shut_out: BTreeSet<NodeId>,
     /// The end of the newest certificate that each node has recorded.
     certificate_ends: BTreeMap<NodeId, UnixMillis>,
+    /// The recorded key of each node.
+    keys: BTreeMap<NodeId, Fingerprint>,
+    /// Set from format 5 on.
+    are_keys_binding: bool,
+    /// Set while this machine can rely on its list of members.
+    knows_all_members: bool,
     links: HashMap<(NodeId, Service), Arc<dyn Link>>,
     /// Rises with each change.
     version: u64,
@@ -59,7 +66,13 @@ impl Known {
     fn members(&self) -> Members {
         let with_end = |node: &NodeId| (*node, self.certificate_ends.get(node).copied());
         let certificate_ends = self.recorded.keys().map(with_end).collect();
-        Members { certificate_ends, are_current: self.shut_out.is_some() }
+        let key_rule = match (self.are_keys_binding, self.knows_all_members) {
+            (false, _) => KeyRule::Advisory,
+            (true, false) => KeyRule::Binding,
+            (true, true) => KeyRule::Exclusive,
+        };
+        let keys = self.keys.clone();
+        Members { certificate_ends, keys, key_rule, are_current: self.shut_out.is_some() }
     }
 
     /// Changes something, and gives up the links to nodes that are elsewhere now.
@@ -101,19 +114,59 @@ impl Directory {
         }
     }
 
+    /// Takes note of the recorded keys. A node whose key changes is dialled and verified again.
+    pub(super) fn set_keys(&self, keys: BTreeMap<NodeId, Fingerprint>, are_binding: bool) {
+        let known = &mut *self.known.write().unwrap_or_else(PoisonError::into_inner);
+        if known.keys == keys && known.are_keys_binding == are_binding {
+            return;
+        }
+        let is_stricter = are_binding && !known.are_keys_binding;
+        known.links.retain(|(node, _), _| !is_stricter && known.keys.get(node) == keys.get(node));
+        known.keys = keys;
+        known.are_keys_binding = are_binding;
+        known.version += 1;
+        self.publish_members(known);
+    }
+
+    /// Admits a node that has just joined here, before the next look at the records.
+    pub(super) fn add_key(&self, node: NodeId, key: Fingerprint) {
+        let known = &mut *self.known.write().unwrap_or_else(PoisonError::into_inner);
+        known.keys.insert(node, key);
+        self.publish_members(known);
+    }
+
+    /// The key by which `node` is admitted.
+    pub(super) fn key_of(&self, node: NodeId) -> Option<Fingerprint> {
+        self.known().keys.get(&node).copied()
+    }
+
+    pub(super) fn are_keys_binding(&self) -> bool {
+        self.known().are_keys_binding
+    }
+
+    /// While `knows_all` holds, the authority's signature admits no node that the records lack.
+    pub(super) fn set_knows_all_members(&self, knows_all: bool) {
+        let known = &mut *self.known.write().unwrap_or_else(PoisonError::into_inner);
+        if std::mem::replace(&mut known.knows_all_members, knows_all) != knows_all {
+            self.publish_members(known);
+        }
+    }
+
     /// Refuses these nodes, even if a peer tells of them, until the records were read.
     pub(super) fn set_formerly_shut_out(&self, nodes: BTreeSet<NodeId>) {
         let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
         known.change(|known| known.formerly_shut_out = nodes);
     }
 
-    /// Adds a node until the records are read, unless it was banned or removed. Returns whether it did.
+    /// Adds a node until the records are read, unless it was banned or removed. Returns whether it did. The operator's
+    /// word also replaces a remembered key, so the authority's signature admits the node.
     pub(super) fn introduce(&self, node: NodeId, address: NodeAddress) -> bool {
         let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
         if known.is_shut_out(node) {
             return false;
         }
         known.change(|known| drop(known.recorded.insert(node, address)));
+        known.keys.remove(&node);
         self.publish_members(&known);
         true
     }
@@ -276,6 +329,7 @@ impl Lines {
 impl Peers for Lines {
     async fn open(&self, node: NodeId) -> Result<Box<dyn Line>, String> {
         let address = self.directory.known().address(node).cloned();
+        let key = self.directory.key_of(node);
         let link = self.directory.link(node, self.service)?;
         let call = match link.open().await {
             // A connection that broke is noticed by the call that comes next.
@@ -285,7 +339,11 @@ impl Peers for Lines {
         let call = call.map_err(|error| error.to_string())?;
         let directory = self.directory.clone();
         // A banned node has no address.
-        let is_current = move || directory.known().address(node) == address.as_ref();
+        let is_current = move || {
+            let known = directory.known();
+            let has_same_key = key.is_none_or(|key| known.keys.get(&node) == Some(&key));
+            known.address(node) == address.as_ref() && has_same_key
+        };
         Ok(Box::new(CheckedLine::new(call, is_current)))
     }
 }
@@ -319,7 +377,9 @@ impl<F: Fn() -> bool> CheckedLine<F> {
     fn check(&self) -> Result<(), String> {
         match (self.is_peer_valid)() {
             true => Ok(()),
-            false => Err("the other machine has left the cluster, or has moved".to_owned()),
+            false => {
+                Err("the other machine has left the cluster, has moved or has a new key".to_owned())
+            }
         }
     }
 }

@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use membership::nodes::Role;
+use membership::nodes::{RememberedTrust, Role};
 use net::{Identity, NodeAddress, Validity};
 use runtime::disk::Disk;
 use serde::{Deserialize, Serialize};
-use types::{NodeId, UnixMillis};
+use types::{DriveId, NodeId, UnixMillis};
 
 use crate::home::{CERTIFICATE, FACTS, MachineFiles, read_public};
 
@@ -55,6 +55,27 @@ pub struct Facts {
     /// The dates in `node.pem`, for commands that cannot open that file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     certificate: Option<CertificateDates>,
+    /// The keys and bans of all machines. Empty before format 5, where keys do not bind.
+    #[serde(default, skip_serializing_if = "RememberedTrust::is_empty")]
+    pub(crate) trust: RememberedTrust,
+    /// The highest generation of the authority that the records have shown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) authority_generation: Option<u64>,
+    /// The disks that this node's key has lain on.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) key_disks: BTreeSet<KeyDisk>,
+    /// The access keys from the join, sealed by the keyring, until this machine has stored them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) sealed_keys: Option<String>,
+}
+
+/// One disk of a drive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct KeyDisk {
+    pub(super) drive: DriveId,
+    /// When the disk replaced another; absent for the drive's first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) remade_at_ms: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -81,6 +102,10 @@ impl Facts {
             shut_out: BTreeSet::new(),
             certificate_ends: BTreeMap::new(),
             certificate: None,
+            trust: RememberedTrust::default(),
+            authority_generation: None,
+            key_disks: BTreeSet::new(),
+            sealed_keys: None,
         }
     }
 
@@ -198,6 +223,18 @@ impl NodeFiles {
     /// When the disk fails.
     pub(crate) fn write_identity(&self, identity: &Identity) -> anyhow::Result<()> {
         self.0.put(CERTIFICATE, &identity.to_pem())
+    }
+
+    /// As [`Self::write_identity`], but waits at most `patience` for the disks.
+    ///
+    /// # Errors
+    /// When the disk fails or is slow.
+    pub(crate) async fn update_identity(
+        &self,
+        identity: &Identity,
+        patience: Duration,
+    ) -> anyhow::Result<()> {
+        self.0.put_within(CERTIFICATE, &identity.to_pem(), patience).await
     }
 
     /// Keeps what is known of the others now.

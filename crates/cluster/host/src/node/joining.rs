@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv_raft::HistoryId;
-use membership::Records;
 use membership::authority::{self, AuthorityError};
-use membership::nodes::{self, NodeFacts, Role};
+use membership::nodes::{self, NodeFacts, RememberedTrust, Role};
 use membership::secret::{JoinSecret, PeerStanding, SecretReply, SecretRequest};
 use membership::tokens::{JoinRequest, Signer, Token, Tokens};
+use membership::{Records, version};
 use net::{
     Authority, Call, Fingerprint, Identity, IdentityError, Join, Link, LinkError, Message,
     NodeAddress,
@@ -23,13 +23,13 @@ use runtime::{Clock, RealClock};
 use serde::{Deserialize, Serialize};
 use tenancy::Keychain;
 use tenancy::formats::is_format_4;
-use tokio::sync::OnceCell;
 use types::{ClusterId, DriveId, NodeId, UnixMillis};
 
 use super::departures;
 use super::directory::Directory;
 use super::files::{Facts, NodeFiles, Reach, everything};
 use crate::home::{KEYS, MachineFiles};
+use crate::keyring::MachineShares;
 use crate::metadata::{Engine, Marker, Whereabouts};
 use crate::records::read_layout;
 
@@ -84,6 +84,12 @@ struct Welcome {
     /// The cluster uses none of the host's old drives. Releases before 0.4 do not look.
     #[serde(default)]
     are_old_drives_free: bool,
+    /// In place of `keys` while the cluster keeps no secret in plain: the same file, sealed by the keyring.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    sealed_keys: Option<String>,
+    /// The keys of the members, from format 5 on.
+    #[serde(default, skip_serializing_if = "RememberedTrust::is_empty")]
+    trust: RememberedTrust,
 }
 
 /// The authority, as tokens use it.
@@ -108,6 +114,10 @@ impl Signer for Signing {
         self.fingerprint.0
     }
 
+    fn requested_key(&self, csr: &str) -> Result<Fingerprint, IdentityError> {
+        Authority::requested_key(csr)
+    }
+
     fn sign(
         &self,
         csr: &str,
@@ -125,26 +135,31 @@ pub struct Invitations {
     records: Records,
     keychain: Keychain,
     cluster: ClusterId,
-    tokens: OnceCell<Tokens<Signing>>,
 }
 
 impl Invitations {
     /// Those of this cluster.
     pub(super) fn new(records: Records, keychain: Keychain, cluster: ClusterId) -> Self {
-        Self { records, keychain, cluster, tokens: OnceCell::new() }
+        Self { records, keychain, cluster }
     }
 
-    /// The tokens, once the authority can be opened.
+    /// The tokens of the present authority, once that can be opened.
     ///
     /// # Errors
     /// [`AuthorityError`].
     #[runtime::boxed]
-    pub async fn tokens<'a>(&'a self) -> Result<&'a Tokens<Signing>, AuthorityError> {
-        let make = async || {
-            let authority = authority::ensure(&self.records, &self.keychain, self.cluster).await?;
-            Ok(Tokens::new(self.records.clone(), self.cluster, Signing::new(authority)?))
-        };
-        self.tokens.get_or_try_init(make).await
+    pub async fn tokens(&self) -> Result<Tokens<Signing>, AuthorityError> {
+        let authority = authority::ensure(&self.records, &self.keychain, self.cluster).await?;
+        Ok(Tokens::new(self.records.clone(), self.cluster, Signing::new(authority)?))
+    }
+
+    /// Replaces the authority, which voids all tokens.
+    ///
+    /// # Errors
+    /// [`AuthorityError`].
+    #[runtime::boxed]
+    pub async fn rotate_authority(&self) -> Result<authority::RotatedAuthority, AuthorityError> {
+        authority::rotate(&self.records, &self.keychain, self.cluster).await
     }
 }
 
@@ -162,9 +177,31 @@ pub(super) struct Door {
     /// The file of access keys, if new nodes get it.
     pub(super) keys: Option<zeroize::Zeroizing<String>>,
     pub(super) secret: Option<JoinSecret>,
+    pub(super) key_shares: Arc<MachineShares>,
 }
 
 impl Door {
+    async fn token_for(
+        &self,
+        secret: &JoinSecret,
+        tokens: &Tokens<Signing>,
+    ) -> anyhow::Result<SecretReply> {
+        let is_retired = async || {
+            let nodes = nodes::list(&self.invitations.records).await?;
+            anyhow::Ok(nodes::is_secret_retired(&nodes, &secret.tag()))
+        };
+        if !is_retired().await? {
+            let own = std::slice::from_ref(&self.own.1);
+            let token = tokens.create(SECRET_TOKEN_VALIDITY, SECRET_TOKEN_LABEL, own).await?;
+            // Again: a ban revokes the tokens that it finds, and may have looked before this one was stored.
+            if !is_retired().await? {
+                return Ok(SecretReply::Token(token.to_text().to_string()));
+            }
+        }
+        tracing::warn!("a host with a --join-secret that a ban has retired was refused");
+        Ok(SecretReply::RetiredSecret)
+    }
+
     async fn answer_secret(&self, request: SecretRequest) -> anyhow::Result<SecretReply> {
         let Some(secret) = &self.secret else { return Ok(SecretReply::NoSecret) };
         match request {
@@ -176,10 +213,7 @@ impl Door {
             SecretRequest::Token { proof } => {
                 let tokens = self.invitations.tokens().await?;
                 if secret.verifies_token_request(&tokens.fingerprint(), &proof) {
-                    let own = std::slice::from_ref(&self.own.1);
-                    let token =
-                        tokens.create(SECRET_TOKEN_VALIDITY, SECRET_TOKEN_LABEL, own).await?;
-                    return Ok(SecretReply::Token(token.to_text().to_string()));
+                    return self.token_for(secret, &tokens).await;
                 }
             }
         }
@@ -208,8 +242,16 @@ impl Door {
         }
         let request = JoinRequest { node: knock.node, facts, csr: knock.csr };
         let tokens = self.invitations.tokens().await.map_err(|error| error.to_string())?;
+        // Before the token is spent.
+        let trust = self.members_trust().await.map_err(|error| error.to_string())?;
         let joined = tokens.redeem(&token, &request).await;
         let joined = joined.map_err(|error| error.to_string())?;
+        joined
+            .node
+            .keys
+            .key
+            .into_iter()
+            .for_each(|key| self.directory.add_key(joined.node.id, key));
         let url = |node: &membership::nodes::Node| {
             Some((node.id, node.facts.addresses.first()?.to_string()))
         };
@@ -229,15 +271,26 @@ impl Door {
             );
         }
         let history = self.history.filter(|_| !self.whereabouts.now().is_outside);
+        let sealed_keys = self.keys.as_ref().and_then(|keys| self.key_shares.seal_for_joiner(keys));
         Ok(Welcome {
             node: joined.node.id,
             cluster: self.cluster.clone(),
             certificate: joined.certificate,
             history: history.map(|history| history.to_string()),
             peers,
-            keys: self.keys.as_deref().cloned(),
+            keys: self.keys.as_deref().filter(|_| sealed_keys.is_none()).cloned(),
             are_old_drives_free: true,
+            sealed_keys,
+            trust,
         })
+    }
+
+    async fn members_trust(&self) -> Result<RememberedTrust, kv::KvError> {
+        let records = &self.invitations.records;
+        if version::used(records.kv()).await? < version::WITH_NODE_KEYS {
+            return Ok(RememberedTrust::default());
+        }
+        Ok(RememberedTrust::of(&nodes::list(records).await?))
     }
 
     /// Refuses drives that are in use: the host would put the replica and the identity of a member aside.
@@ -353,6 +406,8 @@ pub async fn become_node(
     }
     let mut facts = Facts::new(&welcome.cluster, welcome.node, reach);
     facts.peers = welcome.peers;
+    facts.trust = welcome.trust;
+    facts.sealed_keys = welcome.sealed_keys;
     NodeFiles(files).write(&facts, &identity)?;
     Ok(welcome.node)
 }

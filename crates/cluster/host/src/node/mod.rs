@@ -9,8 +9,12 @@ mod files;
 mod formation;
 mod introduction;
 mod joining;
+mod key_notices;
+mod key_service;
+mod members;
 mod old_copy;
 mod peer_knowledge;
+mod renewal;
 mod restores;
 mod serving;
 mod session_reaper;
@@ -30,7 +34,7 @@ use kv::Kv;
 use kv::line::Peers;
 use kv::remote::{Client, RemoteOptions};
 use kv_raft::{HistoryId, Nearest, Raft};
-use membership::nodes::{self, NodeError, NodeFacts, NodeState, Role};
+use membership::nodes::{self, NodeError, NodeFacts, NodeKeys, NodeState, Role};
 use membership::secret::JoinSecret;
 use membership::tokens::CERTIFICATE_LIFE;
 use membership::{Records, authority};
@@ -40,6 +44,7 @@ use net::{
 };
 use runtime::Runtime;
 use tenancy::Keychain;
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use types::{ClusterId, NodeId};
 
@@ -47,6 +52,7 @@ pub(crate) use certificate::PeerAnswers;
 use directory::{Directory, Lines, URL};
 pub(crate) use files::Facts;
 use joining::Door;
+use key_notices::{KeyNotices, send_notices};
 use serving::{ForRecords, ForReplicas, Services};
 
 use crate::farewell::Farewell;
@@ -61,6 +67,7 @@ pub use formation::await_listed_machines;
 pub use introduction::{IntroducedPeer, InvalidPeer};
 pub use joining::{Invitations, OldDrives, become_node};
 pub(crate) use joining::{exchange, reply_to};
+pub use key_notices::KeyReplaced;
 pub use session_reaper::DeadSessionReaper;
 pub use shares::ShareKeeper;
 pub use status::{
@@ -119,6 +126,14 @@ pub struct Node {
     named: Named,
     /// Unset as long as it has no certificate: before the first start of a cluster's first node.
     facts: Mutex<Option<Facts>>,
+    /// What it shows; unset like `facts`.
+    identity: parking_lot::Mutex<Option<Identity>>,
+    /// What its settings say of its secrets; unset until it takes part.
+    key_settings: OnceLock<NodeKeys>,
+    has_retired_secret: AtomicBool,
+    key_replaced: watch::Sender<Option<KeyReplaced>>,
+    /// For its tasks and services, which must not keep it alive.
+    this: Weak<Self>,
     directory: Arc<Directory>,
     services: Services,
     listener: tokio::sync::Mutex<Option<Listener>>,
@@ -134,6 +149,7 @@ pub struct Node {
     forming: Mutex<Option<String>>,
     /// Unset with an outside database.
     history: OnceLock<HistoryId>,
+    replicas: OnceLock<Weak<Raft>>,
     followed_revision: AtomicU64,
     /// The restore whose fence this start has passed.
     followed_restore: OnceLock<ClusterRestore>,
@@ -157,11 +173,16 @@ impl Node {
         let reach = reach.or_else(|| found.as_ref().map(|(facts, _)| facts.reach()));
         let Some(reach) = reach else { return Ok(None) };
         let directory = Arc::new(Directory::new(runtime.clock.clone()));
-        let node = Self {
+        let node = Arc::new_cyclic(|this| Self {
             home,
             reach,
             named,
             facts: Mutex::new(None),
+            identity: parking_lot::Mutex::default(),
+            key_settings: OnceLock::new(),
+            has_retired_secret: AtomicBool::new(false),
+            key_replaced: watch::Sender::default(),
+            this: this.clone(),
             directory,
             services: Services::default(),
             is_stopping: AtomicBool::new(false),
@@ -172,11 +193,14 @@ impl Node {
             gossip: Mutex::default(),
             metadata_read_at: Mutex::default(),
             history: OnceLock::new(),
+            replicas: OnceLock::new(),
             followed_revision: AtomicU64::new(0),
             followed_restore: OnceLock::new(),
             runtime,
-        };
+        });
+        node.services.key_notices.set(Arc::new(KeyNotices(node.this.clone())));
         if let Some((facts, identity)) = found {
+            node.admit_by(&facts.trust);
             node.directory.set_certificate_ends(facts.certificate_ends.clone());
             node.directory.set_formerly_shut_out(facts.shut_out.clone());
             node.directory.replace(facts.addresses(), None);
@@ -185,7 +209,7 @@ impl Node {
             }
             node.become_one(facts, &identity).await?;
         }
-        Ok(Some(Arc::new(node)))
+        Ok(Some(node))
     }
 
     /// Its id, once it has a certificate.
@@ -238,6 +262,7 @@ impl Node {
             closing: self.services.closing.subscribe(),
         }));
         self.history.get_or_init(|| raft.history());
+        self.replicas.get_or_init(|| Arc::downgrade(raft));
         if !raft.may_be_old_copy() {
             self.serve_records(raft);
         }
@@ -282,12 +307,10 @@ impl Node {
             self.home.write(&facts, &identity)?;
             self.become_one(facts, &identity).await?;
         }
-        let known = match nodes::get(records, id).await {
-            Err(NodeError::Unknown(_)) => nodes::register(records, id, self.described()).await,
-            Err(error) => Err(error),
-            Ok(_) => nodes::describe(records, id, self.described()).await,
-        };
-        let known = known.context("this node cannot be recorded")?;
+        let join_tag = join_secret.as_ref().map(JoinSecret::tag);
+        let custody = teller.keyring.shares().custody();
+        self.key_settings.get_or_init(|| NodeKeys { key: None, join_secret: join_tag, custody });
+        let known = self.record(records, id).await.context("this node cannot be recorded")?;
         self.read_forming(records.kv()).await?;
         self.note_metadata_read();
         if !known.state.is_trusted() {
@@ -301,6 +324,7 @@ impl Node {
         let shards = ShardServer::new(drives, clock, limits);
         self.services.shards.set(Arc::new(shards));
         let whereabouts = teller.mover.whereabouts.clone();
+        let key_shares = teller.keyring.shares().clone();
         self.services.cluster.set(Arc::new(teller) as Arc<dyn Answer>);
         self.services.join.set(Arc::new(Door {
             invitations: invitations.clone(),
@@ -311,8 +335,20 @@ impl Node {
             own: (id, self.reach.url.clone()),
             keys: self.home.0.get(crate::home::KEYS).filter(|_| shares_keys),
             secret: join_secret,
+            key_shares,
         }));
         Ok(invitations)
+    }
+
+    /// The key comes first: `upgrade finalize` may make keys binding as soon as every record names this release.
+    async fn record(&self, records: &Records, id: NodeId) -> Result<nodes::Node, NodeError> {
+        if let Err(error) = nodes::get(records, id).await {
+            let NodeError::Unknown(_) = error else { return Err(error) };
+            nodes::register(records, id, self.described()).await?;
+        }
+        self.remembered_trust().correct_records(records).await?;
+        nodes::record_keys(records, id, self.own_keys()).await?;
+        nodes::describe(records, id, self.described()).await
     }
 
     /// What it says of itself.
@@ -337,6 +373,7 @@ impl Node {
             format!("{address} cannot be used for other nodes; correct --node-url, or add --node-listen with another address")
         })?;
         self.directory.show(tls);
+        *self.identity.lock() = Some(identity.clone());
         tracing::info!(node = %facts.node, url = %self.reach.url, "reached by other nodes");
         *self.listener.lock().await = Some(listener);
         self.gossip(facts.node)?;
@@ -364,7 +401,7 @@ impl Node {
         self.services.gossip.set(gossip.answer());
         let gossip = Arc::new(gossip);
         *self.gossip.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(&gossip);
-        let hearing = tokio::spawn(async move {
+        let hear = async move {
             let mut changes = gossip.changes();
             loop {
                 directory.hear(id, &gossip.view());
@@ -372,6 +409,10 @@ impl Node {
                     return;
                 }
             }
+        };
+        let notices = send_notices(self.this.clone());
+        let hearing = tokio::spawn(async move {
+            tokio::join!(hear, notices);
         });
         *self.hearing.lock().unwrap_or_else(PoisonError::into_inner) = Some(hearing);
         Ok(())

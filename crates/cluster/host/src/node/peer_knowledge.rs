@@ -28,6 +28,13 @@ impl Node {
         self.followed_revision.fetch_max(revision.0, Ordering::Relaxed);
     }
 
+    /// The list of members is current, unless all records here may be an old copy: only a caller that they lack can show that.
+    pub(super) fn note_members_read(&self) {
+        let replicas = self.replicas.get().and_then(std::sync::Weak::upgrade);
+        let may_be_old = replicas.is_some_and(|raft| raft.may_be_old_copy());
+        self.directory.set_knows_all_members(!may_be_old);
+    }
+
     /// `None` with an outside database.
     pub(super) fn followed_records(&self) -> Option<FollowedRecords> {
         let revision = Revision(self.followed_revision.load(Ordering::Relaxed));
@@ -49,6 +56,7 @@ impl Node {
     /// To be called when the metadata does not answer. It may have moved to machines that have joined, or whose ban was
     /// lifted, since this one last read it.
     pub(crate) async fn catch_up_with_peers(&self) {
+        self.directory.set_knows_all_members(false);
         if self.directory.has_shut_out() {
             let own = self.followed_records().map(|it| it.revision);
             let peers = self.peer_statuses(PATIENCE).await.into_values();

@@ -17,13 +17,19 @@ impl Node {
         all.map(|(id, url)| (id, url.to_string())).collect()
     }
 
-    /// Admits and calls these machines too, until the records say which ones there are.
-    pub(crate) fn add_machines(&self, machines: &BTreeMap<NodeId, String>) {
-        let others = machines.iter().filter(|(id, _)| Some(**id) != self.id());
+    /// Admits and calls the machines of `restore` too, until the records say which ones there are.
+    pub(crate) fn add_machines(&self, restore: &ClusterRestore) {
+        let others = restore.machines.iter().filter(|(id, _)| Some(**id) != self.id());
         let added = others.filter_map(|(id, url)| Some((*id, url.parse().ok()?)));
-        // A restore may bring back a machine that was removed after its backup.
-        self.directory.set_formerly_shut_out(Default::default());
+        let mut trust = self.remembered_trust();
+        trust.merge(&restore.trust);
+        self.admit_by(&trust);
+        // Before format 5 no machine can tell whose list is the newest, so the restore's own counts.
+        let shut_out = trust.0.keys().copied().filter(|id| trust.has_shut_out(*id));
+        self.directory.set_formerly_shut_out(shut_out.collect());
         self.directory.replace(added.chain(self.directory.addresses()).collect(), None);
+        // In memory, until the next change of `node.json`. The note of the restore has it for a start before that.
+        self.facts().iter_mut().for_each(|facts| facts.trust = trust.clone());
     }
 
     pub(crate) fn follow_restore(&self, restore: ClusterRestore) {

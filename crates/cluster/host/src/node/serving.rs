@@ -59,6 +59,8 @@ pub(crate) struct Services {
     pub cluster: Arc<Later>,
     pub(crate) gossip: Arc<Later>,
     pub(crate) restores: Arc<Later>,
+    pub(crate) keys: Arc<Later>,
+    pub(crate) key_notices: Arc<Later>,
     pub join: Arc<JoinLater>,
     /// Set when the listener closes, which would otherwise wait for the lines that other replicas keep open.
     pub(crate) closing: watch::Sender<bool>,
@@ -75,6 +77,8 @@ impl Services {
             .with(Service::Cluster, self.cluster.clone())
             .with(Service::Gossip, self.gossip.clone())
             .with(Service::Restores, self.restores.clone())
+            .with(Service::Keys, self.keys.clone())
+            .with(Service::KeyNotices, self.key_notices.clone())
             .with_join(self.join.clone())
     }
 }

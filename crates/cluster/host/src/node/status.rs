@@ -7,11 +7,12 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::future::join_all;
+use futures::stream::BoxStream;
 use kv::KvError;
 use kv::lease::Holder;
 use membership::Records;
 use membership::nodes::{self, NodeState};
-use net::{Answer, Call, LinkError, Message, Service};
+use net::{Answer, Call, Fingerprint, LinkError, Message, Service};
 use objects::{Engine, MoveOrder, MoveReport, RecentShards};
 use request_trace::{RequestTap, TooManyWatches, TracePage, TraceRead};
 use runtime::{Clock, Workers};
@@ -28,7 +29,7 @@ use super::upkeep_lease::UpkeepLease;
 use super::worker_status::WorkerStatus;
 use crate::devices::{MachineDevices, OpenedDevices};
 use crate::holders::CopyHolders;
-use crate::keyring::{KeyringFiles, OtherMachines};
+use crate::keyring::{KeyReply, KeyRequest, KeyringFiles, OtherMachines, ShareHoldings};
 use crate::metadata::SessionOwner;
 use crate::metadata::cluster_move::{MoveFollower, MoveStep};
 
@@ -54,6 +55,9 @@ struct Question {
     /// A read of the traced requests; the answer is a [`TraceAnswer`].
     #[serde(skip_serializing_if = "Option::is_none")]
     trace: Option<TraceRead>,
+    /// Whether the node admits this one; the answer is a `bool`. Sent only in format 5.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    admits: Option<NodeId>,
 }
 
 /// A release before 0.4 answers with its status, which lacks this field.
@@ -133,6 +137,12 @@ pub struct NodeStatus {
     /// The limits of tables that have refused its clients lately; absent before 0.5.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub throttled_tables: Vec<ThrottledTable>,
+    /// The authority that has issued its certificate; absent before 0.5.
+    #[serde(default)]
+    pub issuer: Option<Fingerprint>,
+    /// Its shares of the keyring; empty before 0.5.
+    #[serde(default)]
+    pub shares: ShareHoldings,
 }
 
 impl NodeStatus {
@@ -148,7 +158,9 @@ impl NodeStatus {
 
     /// The same for its keyring. A node that lacks it lists no holder, although an offline drive may have the only copy.
     pub fn keeps_keyring_with(&self, staying: &[DriveId]) -> bool {
-        self.keyring_holders.iter().all(|holders| holders.has_copy_with(staying))
+        // Shares count across machines, so the health report judges them.
+        self.shares.is_sealed
+            || self.keyring_holders.iter().all(|holders| holders.has_copy_with(staying))
     }
 }
 
@@ -167,6 +179,8 @@ pub struct PeerDamage {
     pub unrecoverable: u64,
     /// The places that hold the keyring, for each node that answered; `None` from an older release.
     pub keyring_holders: BTreeMap<NodeId, Option<CopyHolders>>,
+    /// The shares of each node that answered.
+    pub shares: BTreeMap<NodeId, ShareHoldings>,
     /// What each node that answered reaches; `None` from an older release.
     pub connectivity: BTreeMap<NodeId, Option<Connectivity>>,
     /// The devices of each node that answered.
@@ -187,6 +201,7 @@ pub async fn damage_of_others(node: &Node, patience: Duration) -> PeerDamage {
         unrecoverable: on_duty().filter_map(|(_, status)| status.unrecoverable).sum(),
         connectivity: answers.iter().map(|(id, it)| (*id, it.connectivity.clone())).collect(),
         devices: answers.iter().map(|(id, it)| (*id, it.devices.clone())).collect(),
+        shares: answers.iter().map(|(id, it)| (*id, it.shares.clone())).collect(),
         keyring_holders: answers.into_iter().map(|(id, it)| (id, it.keyring_holders)).collect(),
     }
 }
@@ -199,7 +214,7 @@ pub struct StatusServer {
     workers: Arc<Workers>,
     pub(super) duty: UpkeepLease,
     pub(super) engine: Engine,
-    keyring: Arc<KeyringFiles>,
+    pub(super) keyring: Arc<KeyringFiles>,
     devices: OpenedDevices,
     pub(super) records: Records,
     /// This machine's part in moves of the metadata.
@@ -272,6 +287,8 @@ impl StatusServer {
             followed: self.node.upgrade().and_then(|node| node.followed_records()),
             devices: self.devices.current(),
             throttled_tables: self.tables.iter().flat_map(|it| it.throttled_tables()).collect(),
+            issuer: self.node.upgrade().and_then(|node| Some(node.identity()?.issuer())),
+            shares: self.keyring.share_holdings(),
         }
     }
 
@@ -284,9 +301,9 @@ impl StatusServer {
         }
     }
 
-    /// A certificate is not enough: a holder of the authority's key can issue one for a node that does not exist.
     async fn trusts(&self, peer: NodeId) -> bool {
-        nodes::get(&self.records, peer).await.is_ok_and(|node| node.state.is_trusted())
+        let Some(node) = self.node.upgrade() else { return false };
+        node.confirmed_member(&self.records, peer).await.is_some()
     }
 
     /// Declines until the worker `rebalance` has started here, and while an operator has paused it.
@@ -321,6 +338,9 @@ impl Answer for StatusServer {
                 let keyring = self.keyring.keychain().keyring().filter(|_| is_known);
                 let keyring = keyring.map(|keyring| keyring.to_text().to_string());
                 serde_json::to_vec(&KeyringText { keyring })
+            }
+            Question { admits: Some(id), .. } => {
+                serde_json::to_vec(&self.node.upgrade().is_some_and(|it| it.directory.admits(id)))
             }
             Question { duty: true, .. } => {
                 serde_json::to_vec(&DutyAnswer { has_duty: self.duty.is_ours() })
@@ -371,6 +391,16 @@ impl Node {
     #[runtime::boxed]
     pub async fn peer_statuses(&self, patience: Duration) -> BTreeMap<NodeId, NodeStatus> {
         ask_each(&self.directory, &*self.runtime.clock, &Question::default(), patience).await
+    }
+
+    /// Whether this machine, or one that answers, has not heard of the ban of `id` yet.
+    #[runtime::boxed]
+    pub async fn is_still_admitted(&self, id: NodeId) -> bool {
+        let question = Question { admits: Some(id), ..Question::default() };
+        let answers = ask_each(&self.directory, &*self.runtime.clock, &question, PATIENCE).await;
+        // A machine that has banned itself cannot stop admitting itself.
+        let is_admitted_here = Some(id) != self.id() && self.directory.admits(id);
+        is_admitted_here || answers.into_iter().any(|(peer, admits)| admits && peer != id)
     }
 
     /// Reads the traced requests of `node`, and waits at most `patience` for them.
@@ -426,6 +456,15 @@ impl OtherMachines for Others {
         answers.into_iter().filter_map(|(node, answer)| Some((node, answer.keyring?))).collect()
     }
 
+    fn keys(&self, request: KeyRequest) -> BoxStream<'_, KeyReply> {
+        self.node.ask_for_keys(request)
+    }
+
+    async fn holdings(&self) -> BTreeMap<NodeId, ShareHoldings> {
+        let statuses = self.node.peer_statuses(PATIENCE).await;
+        statuses.into_iter().map(|(node, status)| (node, status.shares)).collect()
+    }
+
     async fn serving(&self) -> Result<Vec<NodeId>, KvError> {
         let serves = |state| matches!(state, NodeState::Active | NodeState::Draining);
         let nodes = nodes::list(&self.records).await?.into_iter();
@@ -455,7 +494,16 @@ async fn ask<T: DeserializeOwned>(
     node: NodeId,
     question: &Question,
 ) -> Result<T, LinkError> {
-    let link = directory.link(node, Service::Cluster).map_err(LinkError::Unreached)?;
+    ask_service(directory, node, Service::Cluster, question).await
+}
+
+pub(super) async fn ask_service<T: DeserializeOwned>(
+    directory: &Directory,
+    node: NodeId,
+    service: Service,
+    question: &(impl Serialize + Sync),
+) -> Result<T, LinkError> {
+    let link = directory.link(node, service).map_err(LinkError::Unreached)?;
     let mut call = match link.open().await {
         // A connection that broke is noticed by the call that comes next.
         Err(LinkError::Unreached(_)) => link.open().await,

@@ -1,24 +1,25 @@
 //! Follows what becomes of the cluster: drives and nodes that come and go, and the node's own certificate. What is recorded
 //! holds within a second or two on every node.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use erasure::Geometry;
 use kv::Kv;
-use membership::Records;
 use membership::nodes::{self, Node as Recorded, Role};
+use membership::{Records, authority};
 use net::{Deadlines, NodeAddress, RemoteTransport, RouteTable, Routes, Service, ShardTransport};
 use objects::{ClassError, Engine};
 use placement::{Drive, FailureDomains, Layout};
 use runtime::{Progress, Worker};
 use tenancy::Keychain;
-use types::{ClusterId, NodeId, Revision, StorageClass, UnixMillis};
+use types::{ClusterId, NodeId, Revision, StorageClass};
 
 use super::Node;
-use super::certificate::Renewal;
+use super::members::FollowedMembers;
+use super::renewal::Renewal;
 use crate::metadata::{Keeper, site_of, wanted};
 use crate::records::read_layout;
 
@@ -177,13 +178,7 @@ impl SyncWorker {
         sweeps: Sweeps,
         on_layout: impl Fn(&Layout) + Send + Sync + 'static,
     ) -> Self {
-        let renewal = Renewal {
-            id: followed.id,
-            cluster: followed.cluster,
-            records: records.clone(),
-            keychain,
-            recorded_end: None,
-        };
+        let renewal = Renewal::new(followed.id, followed.cluster, records.clone(), keychain);
         Self {
             followed,
             engine,
@@ -210,7 +205,8 @@ impl SyncWorker {
         }
         // Only now, so that a machine is ready with the geometry of the complete cluster.
         self.followed.node.note_forming(obstacle);
-        self.renewal.step(&self.followed.node).await
+        self.followed.node.note_members_read();
+        self.renewal.step(&self.followed.node, &self.engine.layout()).await
     }
 
     /// A failure is an obstacle and no error, because the cluster forms only if this worker follows the layout.
@@ -223,6 +219,7 @@ impl SyncWorker {
     /// Reads all nodes and the layout, which grow with the cluster.
     async fn follow_records(&mut self) -> anyhow::Result<()> {
         let nodes = self.follow_nodes().await?;
+        self.renewal.authority = authority::rotated(&self.records).await?;
         let Some((layout, revision)) = read_layout(&*self.kv).await? else { return Ok(()) };
         if self.layout == Some(revision) {
             return Ok(());
@@ -275,26 +272,17 @@ impl SyncWorker {
     /// Where other nodes came, went or moved, the ways to their drives are laid anew.
     pub(super) async fn follow_nodes(&mut self) -> anyhow::Result<Vec<Recorded>> {
         let node = &self.followed.node;
-        let (mut addresses, mut shut_out) = (BTreeMap::new(), BTreeSet::new());
-        let nodes = nodes::list(&self.records).await?;
-        for other in &nodes {
-            match other.facts.addresses.first().cloned() {
-                _ if other.id == self.followed.id => {
-                    self.renewal.recorded_end = other.certificate_ends
-                }
-                Some(address) if other.state.is_trusted() => {
-                    addresses.insert(other.id, address);
-                }
-                _ => drop(shut_out.insert(other.id)),
-            }
-        }
-        let mut certificate_ends = certificate_ends(node, &nodes, &addresses);
-        // First, because peers are judged for good once the directory has the records' list.
-        node.directory.set_certificate_ends(certificate_ends.clone());
-        node.directory.replace(addresses, Some(shut_out.clone()));
+        let FollowedMembers { nodes, mut shut_out, mut certificate_ends, trust } =
+            node.follow_members(&self.records).await?;
+        self.renewal.recorded = nodes.iter().find(|it| it.id == self.followed.id).cloned();
         let version = node.directory.version();
-        if self.routed == version {
+        let remembered = node.remembered_trust();
+        if self.routed == version && trust == remembered {
             return Ok(nodes);
+        }
+        // Before the memory is replaced, which forgets the machines that the records lack.
+        for id in remembered.correct_records(&self.records).await? {
+            tracing::warn!(node = %id, "the record of a machine was older than its last ban or key, and was corrected");
         }
         self.layout = None;
         // Ephemeral gateways have no replicas to ask, and neither a later start nor a restore may wait for them.
@@ -313,6 +301,9 @@ impl SyncWorker {
             facts.peers = urls;
             facts.shut_out = shut_out;
             facts.certificate_ends = certificate_ends;
+            facts.trust = trust;
+            // The machine's files have had the keys since this start.
+            facts.sealed_keys = None;
         });
         // The routes must follow the cluster even while no disk takes the file.
         if let Err(error) = stored.await {
@@ -321,21 +312,6 @@ impl SyncWorker {
         self.routed = version;
         Ok(nodes)
     }
-}
-
-/// The end of the newest certificate of each of `peers`. Where release 0.3 has dropped it from a record, the last one stays.
-fn certificate_ends(
-    node: &Node,
-    recorded: &[Recorded],
-    peers: &BTreeMap<NodeId, NodeAddress>,
-) -> BTreeMap<NodeId, UnixMillis> {
-    let last =
-        node.facts().as_ref().map(|facts| facts.certificate_ends.clone()).unwrap_or_default();
-    let with_end = |peer: &Recorded| {
-        let ends = peer.certificate_ends.or_else(|| last.get(&peer.id).copied())?;
-        Some((peer.id, ends))
-    };
-    recorded.iter().filter(|peer| peers.contains_key(&peer.id)).filter_map(with_end).collect()
 }
 
 #[async_trait::async_trait]

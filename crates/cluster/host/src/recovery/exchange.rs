@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use membership::nodes::RememberedTrust;
 use net::{Answer, Call, LinkError, Refusal};
 use runtime::Clock;
 use serde::{Deserialize, Serialize};
@@ -24,6 +25,9 @@ pub(super) struct Standing {
     pub(super) note: Option<RestoreNote>,
     /// The URLs of the machines that it knew at its start.
     pub(super) machines: BTreeMap<NodeId, String>,
+    /// The keys and bans that it knew then.
+    #[serde(default)]
+    pub(super) trust: RememberedTrust,
 }
 
 /// The standing of this machine, and the last one of each peer.

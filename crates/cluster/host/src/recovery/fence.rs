@@ -139,7 +139,11 @@ impl RestoreFence {
             }
         }
         let standings = Arc::new(Standings::default());
-        standings.own.send_replace(Standing { note: note.clone(), machines: node.machines() });
+        standings.own.send_replace(Standing {
+            note: note.clone(),
+            machines: node.machines(),
+            trust: node.remembered_trust(),
+        });
         node.answer_restores(standings.clone());
         let mut exchange = JoinSet::new();
         exchange.spawn(standings.clone().spread(node.clone(), clock.clone()));
@@ -208,7 +212,7 @@ impl RestoreFence {
             )),
         };
         if note.stage == RestoreStage::Fenced {
-            self.node.add_machines(&note.restore.machines);
+            self.node.add_machines(&note.restore);
         }
         if Some(&note) != self.note.as_ref() {
             note.write(&*self.disk, &self.dirs)?;
@@ -224,7 +228,9 @@ impl RestoreFence {
     fn activate(&self, note: &mut RestoreNote) -> Option<String> {
         let (peers, restore) = (self.standings.peers.borrow(), &mut note.restore);
         let mut fenced = BTreeMap::from([(note.node, &note.former)]);
+        restore.trust.merge(&self.node.remembered_trust());
         for (peer, standing) in peers.iter() {
+            restore.trust.merge(&standing.trust);
             for (id, url) in standing.machines.iter().filter(|(id, _)| !restore.lost.contains(id)) {
                 restore.machines.entry(*id).or_insert_with(|| url.clone());
             }

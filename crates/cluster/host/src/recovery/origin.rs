@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use futures::future::join_all;
 use kv::{Kv, KvError, control};
-use membership::nodes::{Node, NodeState};
+use membership::nodes::{Node, NodeState, RememberedTrust};
 use runtime::Runtime;
 use runtime::disk::Disk;
 use types::NodeId;
@@ -33,6 +33,7 @@ pub struct RestoreOrigin {
     previous: Option<RestoreNote>,
     lost: BTreeSet<NodeId>,
     former: FormerMetadata,
+    trust: RememberedTrust,
 }
 
 /// The machines that the restored records in `kv` know as removed. The machines' own files learn that only later.
@@ -104,6 +105,7 @@ impl RestoreOrigin {
             previous,
             lost,
             former,
+            trust: facts.trust,
         };
         if let Some(id) =
             origin.lost.iter().find(|id| **id == node || !origin.machines.contains_key(id))
@@ -177,6 +179,7 @@ impl RestoreOrigin {
             // A peer may still name a removed machine.
             lost: &self.lost | removed,
             authority: self.former.authority.clone(),
+            trust: self.trust.clone(),
         };
         let mut note = RestoreNote::after(self.previous.as_ref(), self.node, restore);
         note.former.stores.extend(self.former.stores.clone());

@@ -74,6 +74,7 @@ mod tests {
 
     fn restore(generation: u64, origin: u64, is_active: bool) -> ClusterRestore {
         ClusterRestore {
+            trust: Default::default(),
             generation,
             made_at_ms: UnixMillis(0),
             origin: NodeId::new(origin),

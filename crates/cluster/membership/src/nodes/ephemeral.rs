@@ -1,6 +1,6 @@
 //! Deletes the records of ephemeral gateways that have left.
 //!
-//! Peers admit every valid certificate whose node is not recorded as banned or removed. So a record must outlive the
+//! A peer may admit a valid certificate whose node is not recorded as banned or removed. So a record must outlive the
 //! last certificate of its node, and these gateways get short certificates. Their ids are random, and never return.
 
 use std::time::Duration;
@@ -38,7 +38,7 @@ pub async fn forget_ephemeral(records: &Records) -> Result<usize, KvError> {
 
 /// `None` for a record that must stay.
 fn needed_until_ms(node: &Node) -> Option<u64> {
-    if !node.facts.is_ephemeral || node.state != NodeState::Removed {
+    if !node.facts.is_ephemeral || node.state != NodeState::Removed || node.has_retired_secrets() {
         return None;
     }
     // The node may have got a certificate just before its removal, without recording it.

@@ -10,8 +10,12 @@ mod facts;
 mod stand_ins;
 #[cfg(test)]
 mod tests;
+mod trust;
+
+use std::collections::BTreeSet;
 
 use kv::{Batch, Key, KvError, control};
+use net::Fingerprint;
 use placement::{DriveRole, Layout};
 use serde::{Deserialize, Serialize};
 use types::{ErrorKind, NodeId, UnixMillis};
@@ -22,6 +26,7 @@ pub use ephemeral::forget_ephemeral;
 pub(crate) use facts::is_label;
 pub use facts::{CERTIFICATE_LIFE, InvalidFacts, NodeFacts, Role};
 pub use stand_ins::note_arrival;
+pub use trust::{KeyCustody, NodeKeys, NodeTrust, RememberedTrust, is_secret_retired};
 
 /// A node, as it is recorded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +46,19 @@ pub struct Node {
     /// none, and drops the field when it changes the record.
     #[serde(rename = "certificate_ends_ms", default, skip_serializing_if = "Option::is_none")]
     pub certificate_ends: Option<UnixMillis>,
+    /// Release 0.4 drops these fields and the next two when it changes the record. The node then records them again.
+    #[serde(flatten)]
+    pub keys: NodeKeys,
+    /// The tags of the join secrets that were in use when it was banned. They admit no machine until the ban is lifted.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    retired_secrets: BTreeSet<String>,
+    /// See [`NodeTrust::serial`].
+    #[serde(default, skip_serializing_if = "is_zero")]
+    trust_serial: u64,
+}
+
+fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 impl Node {
@@ -217,7 +235,7 @@ pub async fn get(records: &Records, id: NodeId) -> Result<Node, NodeError> {
 pub async fn register(records: &Records, id: NodeId, facts: NodeFacts) -> Result<Node, NodeError> {
     kv::transact(records.runtime(), || async {
         let mut batch = Batch::default();
-        let node = admit(records, id, &facts, &mut batch).await?;
+        let node = admit(records, id, &facts, None, &mut batch).await?;
         Ok(records.commit(batch).await?.then_some(node))
     })
     .await
@@ -228,6 +246,7 @@ pub(crate) async fn admit(
     records: &Records,
     id: NodeId,
     facts: &NodeFacts,
+    public_key: Option<Fingerprint>,
     batch: &mut Batch,
 ) -> Result<Node, NodeError> {
     facts.check()?;
@@ -244,6 +263,9 @@ pub(crate) async fn admit(
         state: NodeState::Joining,
         since,
         certificate_ends: None,
+        keys: NodeKeys { key: public_key, ..NodeKeys::default() },
+        retired_secrets: BTreeSet::new(),
+        trust_serial: u64::from(public_key.is_some()),
     };
     control::put(batch, key, None, &node)?;
     Ok(node)
@@ -270,6 +292,28 @@ pub async fn record_certificate(
     ends: UnixMillis,
 ) -> Result<Node, NodeError> {
     change(records, id, Change::CertificateEnds(ends)).await
+}
+
+/// Records a node's key, and what else it says of its secrets, if that is new.
+///
+/// # Errors
+/// [`NodeError::Unknown`], and those of the store.
+#[runtime::boxed]
+pub async fn record_keys(records: &Records, id: NodeId, keys: NodeKeys) -> Result<Node, NodeError> {
+    change(records, id, Change::Keys(keys)).await
+}
+
+/// Knows a node by `key` from now on, on an operator's word.
+///
+/// # Errors
+/// [`NodeError::Unknown`], and those of the store.
+#[runtime::boxed]
+pub async fn accept_key(
+    records: &Records,
+    id: NodeId,
+    key: Fingerprint,
+) -> Result<Node, NodeError> {
+    change(records, id, Change::Key(key)).await
 }
 
 /// Lets a node serve: one that joins, or that was draining, disabled or banned.
@@ -299,12 +343,21 @@ pub async fn drain(records: &Records, id: NodeId) -> Result<Node, NodeError> {
     take_to(records, id, NodeState::Draining).await
 }
 
-/// Shuts a node out.
+/// Shuts a node out, and retires the join secrets: it may have any of them.
 ///
 /// # Errors
 /// As [`disable`].
 #[runtime::boxed]
 pub async fn ban(records: &Records, id: NodeId) -> Result<Node, NodeError> {
+    change(records, id, Change::Ban).await
+}
+
+/// Shuts a node out that has left since the backup of restored records. That retires no join secret.
+///
+/// # Errors
+/// As [`disable`].
+#[runtime::boxed]
+pub async fn ban_departed(records: &Records, id: NodeId) -> Result<Node, NodeError> {
     take_to(records, id, NodeState::Banned).await
 }
 
@@ -322,6 +375,10 @@ pub async fn remove(records: &Records, id: NodeId, forced: bool) -> Result<Node,
 enum Change {
     Facts(NodeFacts),
     CertificateEnds(UnixMillis),
+    Keys(NodeKeys),
+    Key(Fingerprint),
+    /// A removed node stays removed: it may turn out to be stolen only later.
+    Ban,
     /// `forced`: it may go although its drives are in the layout.
     State {
         to: NodeState,
@@ -347,15 +404,29 @@ async fn change(records: &Records, id: NodeId, change: Change) -> Result<Node, N
                 new.facts = facts.clone();
             }
             Change::CertificateEnds(ends) => new.certificate_ends = Some(*ends),
+            Change::Keys(keys) => new.keys = keys.clone(),
+            Change::Key(key) => new.keys.key = Some(*key),
+            Change::Ban if !old.state.is_trusted() && !old.retired_secrets.is_empty() => {}
+            Change::Ban => {
+                if old.state.is_trusted() {
+                    permit(records, &old, NodeState::Banned, false, &mut batch).await?;
+                    (new.state, new.since) = (NodeState::Banned, records.now());
+                }
+                new.retired_secrets = trust::secrets_in_use(&list(records).await?);
+            }
             Change::State { to, .. } if *to == old.state => {}
             Change::State { to, forced } => {
                 permit(records, &old, *to, *forced, &mut batch).await?;
                 (new.state, new.since) = (*to, records.now());
             }
         }
+        if new.state.is_trusted() {
+            new.retired_secrets.clear();
+        }
         if new == old {
             return Ok(Some(old));
         }
+        new.trust_serial += u64::from(new.trust() != old.trust());
         control::put(&mut batch, key.clone(), Some(revision), &new)?;
         Ok(records.commit(batch).await?.then_some(new))
     })

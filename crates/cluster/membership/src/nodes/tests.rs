@@ -180,6 +180,9 @@ async fn what_a_node_says_is_checked_and_kept() {
 fn the_stored_form_is_golden() {
     let id = NodeId::new(5);
     let node = Node {
+        keys: NodeKeys::default(),
+        retired_secrets: Default::default(),
+        trust_serial: 0,
         v: 1,
         id,
         facts: facts(id),

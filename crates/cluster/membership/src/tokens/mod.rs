@@ -15,7 +15,7 @@ use std::time::Duration;
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::digest::{SHA256, digest};
 use kv::{Batch, Guard, Key, KvError, Write, control};
-use net::{IdentityError, NodeAddress};
+use net::{Fingerprint, IdentityError, NodeAddress};
 use serde::{Deserialize, Serialize};
 use types::{ClusterId, ErrorKind, JoinTokenId, NodeId, Revision, UnixMillis};
 use zeroize::Zeroizing;
@@ -44,6 +44,9 @@ const CSR_MAX_BYTES: usize = 16 * 1024;
 pub trait Signer: Send + Sync + 'static {
     /// SHA-256 of the authority's certificate.
     fn fingerprint(&self) -> [u8; 32];
+
+    /// The fingerprint of the key that made the request `csr`.
+    fn requested_key(&self, csr: &str) -> Result<Fingerprint, IdentityError>;
 
     /// A certificate for `node` and the key that made the request `csr` (PEM), valid for `life` from `now` on. Gives PEM,
     /// with the authority's own certificate behind it.
@@ -139,7 +142,9 @@ pub enum TokenError {
     #[error("this join token is not known: it was revoked, or is too old; make a new one")]
     Unknown,
     /// It was made for another cluster, or for an authority that was replaced.
-    #[error("this join token is for another cluster")]
+    #[error(
+        "this join token is for another cluster, or older than the last ban or `ca rotate`: make a new one"
+    )]
     OtherCluster,
     /// It is too late.
     #[error("this join token has expired: make a new one")]
@@ -303,7 +308,9 @@ impl<S: Signer> Tokens<S> {
             }
             let id = request.node.unwrap_or_else(|| NodeId::new(self.records.random_u64()));
             let mut batch = Batch::default();
-            let node = nodes::admit(&self.records, id, &request.facts, &mut batch).await?;
+            let public_key = Some(self.authority.requested_key(&request.csr)?);
+            let node =
+                nodes::admit(&self.records, id, &request.facts, public_key, &mut batch).await?;
             // Before the commit, so that a request that cannot be signed uses nothing up.
             let life = node.facts.certificate_life();
             let certificate = self.authority.sign(&request.csr, id, life, now)?;
@@ -356,6 +363,24 @@ impl<S: Signer> Tokens<S> {
         }
         Ok(())
     }
+}
+
+/// Revokes every token that no machine has used, and returns their number. It needs no keyring.
+///
+/// # Errors
+/// Those of the store.
+#[runtime::boxed]
+pub async fn revoke_unused(records: &Records) -> Result<usize, KvError> {
+    let mut tokens = records.all::<Stored>(control::JOIN_TOKEN).await?;
+    tokens.retain(|(token, _)| token.used.is_none());
+    for some in tokens.chunks(FORGOTTEN_AT_ONCE) {
+        let mut batch = Batch::default();
+        for (token, _) in some {
+            batch.write(Write::Delete(key(token.id)?));
+        }
+        records.commit(batch).await?;
+    }
+    Ok(tokens.len())
 }
 
 /// In a time that does not depend on where the two differ.

@@ -17,6 +17,10 @@ impl Signer for Scribe {
         [9; 32]
     }
 
+    fn requested_key(&self, csr: &str) -> Result<net::Fingerprint, IdentityError> {
+        Ok(net::Fingerprint([csr.len() as u8; 32]))
+    }
+
     fn sign(
         &self,
         csr: &str,

@@ -71,16 +71,25 @@ impl Acme {
         let id = types::hex::encode(&hash.as_ref()[..8]);
         let directory = directory.join(format!("acme-{id}"));
         let certificate_file = directory.join("certificate-key.pem");
-        if let Some(pem) = shared.files.read_if_exists(&certificate_file).await? {
-            match Certificate::parse_bundle(&certificate_file, &pem) {
-                Ok(certificate) => shared.resolver.set(Source::Acme, certificate),
-                Err(_) => {
-                    let file = certificate_file.display();
-                    tracing::warn!(%file, "the stored ACME certificate is damaged; ordering a new one");
-                }
+        let account_file = directory.join("account.json");
+        let acme = Self { options, account_file, certificate_file, shared };
+        acme.install_stored().await?;
+        Ok(acme)
+    }
+
+    /// Shows the certificate of an earlier start.
+    pub(super) async fn install_stored(&self) -> Result<(), TlsError> {
+        let Some(pem) = self.shared.files.read_if_exists(&self.certificate_file).await? else {
+            return Ok(());
+        };
+        match Certificate::parse_bundle(&self.certificate_file, &pem) {
+            Ok(certificate) => self.shared.resolver.set(Source::Acme, certificate),
+            Err(_) => {
+                let file = self.certificate_file.display();
+                tracing::warn!(%file, "the stored ACME certificate is damaged; ordering a new one");
             }
         }
-        Ok(Self { options, account_file: directory.join("account.json"), certificate_file, shared })
+        Ok(())
     }
 
     /// Binds the HTTP-01 listener if there is one. It serves until the worker is dropped.

@@ -4,7 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use host::keyring::{keyrings_on, read_saved, recorded_root_keys};
+use host::keyring::{SHARES, keyrings_on, open_at_rest, read_saved, recorded_root_keys};
+use host::places::META_INSIDE;
 use host::records::{ClusterRecord, commit_alone};
 use keys::Keyring;
 use kv::lease::BatchIds;
@@ -48,7 +49,8 @@ impl BackupKeyring {
 }
 
 impl Keyrings {
-    /// Reads the file that the operator has named. If there is none, it takes those that servers have left on the `drives`.
+    /// Reads the file that the operator has named. If there is none, it takes what servers have left on the `drives`: keyrings,
+    /// or two shares.
     ///
     /// # Errors
     /// When a named file is missing or no keyring.
@@ -67,7 +69,10 @@ impl Keyrings {
         // One that was put aside serves only if no current one does: it lacks the newer keys.
         files.sort_by_key(|file| file.to_string_lossy().contains("put-aside"));
         let usable = |file: PathBuf| read_saved(disk, &file).ok().map(|keyring| (file, keyring));
-        Ok(Self { found: files.into_iter().filter_map(usable).collect() })
+        let dirs: Vec<_> = drives.iter().map(|drive| drive.join(META_INSIDE)).collect();
+        let of_shares =
+            open_at_rest(disk, &dirs).into_iter().map(|keyring| (PathBuf::from(SHARES), keyring));
+        Ok(Self { found: of_shares.chain(files.into_iter().filter_map(usable)).collect() })
     }
 
     /// The likeliest one, to decrypt a backup with.

@@ -246,6 +246,9 @@ fn find_root_keys(
     };
     // Files that do not open are put aside with the rest, and the result says that the keys are missing.
     let files = MachineFiles::load(place.disk.clone(), paths).ok();
+    if let Some((files, found)) = files.as_ref().zip(keyring) {
+        files.unlock(&found.keyring);
+    }
     Ok(files.and_then(|files| files.get(KEYS)).map(|text| Secret::new(text.to_string())))
 }
 

@@ -1,0 +1,276 @@
+//! Operations on the shares of the keyring, and their part in health.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use host::keyring::{HolderShortage, KeyringRotation, SharesError, SharesProgress};
+use key_shares::Holder;
+use membership::nodes::KeyCustody;
+use parking_lot::Mutex;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use types::{ErrorKind, Revision};
+
+use crate::handles::Control;
+use crate::health::{Findings, HealthCheck};
+use crate::operation::{Operation, OperationError, Progress};
+
+/// How long a switch waits for the machines to follow it.
+const PATIENCE: Duration = Duration::from_secs(30);
+const POLL: Duration = Duration::from_millis(500);
+
+const EXPOSED: &str = "a stolen drive opens the tables, the access keys and the objects that it holds, because it has the \
+    keyring in plain";
+const FRAGILE: &str = "too few holders are left for the keyring's shares, so a further loss and a restart would lock the \
+    cluster until `undercroft key unlock FILE`: add a machine or drive, give each machine --unlock-file, or run \
+    `undercroft key shares off`";
+const CHANGING: &str = "the keyring's new shares have not reached all holders, so the former shares still open it: \
+    `undercroft key shares status` names those that lack theirs";
+
+/// Shows who holds the shares of the keyring, and what a theft would open.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct GetShares;
+
+/// Replaces the keyring on the drives by shares, of which two open it. Needs a verified copy of the keyring.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct EnableShares;
+
+/// Puts the keyring on the drives in plain again, and erases the shares.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct DisableShares;
+
+/// The state of the shares.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct SharesStatus {
+    /// How far they are.
+    pub state: SharesState,
+    /// The smallest theft that opens the keyring.
+    pub opened_by: SmallestTheft,
+    /// Why shares cannot begin now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub obstacle: Option<String>,
+    /// The number of the newest epoch. Each change of the holders begins one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub epoch: Option<u64>,
+    /// The holders of that epoch.
+    pub holders: Vec<HolderInfo>,
+}
+
+/// How far the shares are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum SharesState {
+    /// There are none, and none are wanted.
+    Off,
+    /// They are wanted, and begin once the obstacle is gone.
+    Waiting,
+    /// New shares are on their way to the holders, or the former ones are being erased.
+    Changing,
+    /// All holders have their shares, and no others are needed.
+    On,
+}
+
+/// The smallest theft that opens the keyring.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum SmallestTheft {
+    /// A drive has the keyring in plain.
+    OneDrive,
+    /// A whole machine, or two of its drives, or a drive and its outside holder.
+    OneMachine,
+    /// Two machines, or a drive of each.
+    TwoMachines,
+    /// The file of `--keyring`.
+    KeyringFile,
+}
+
+/// A holder of a share.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct HolderInfo {
+    /// `machine/ID`, `drive/ID` or `outside/ID`.
+    #[schemars(with = "String")]
+    pub holder: Holder,
+    /// Whether it has answered just now, and has its share.
+    pub has_share: bool,
+}
+
+/// An operation on the shares failed.
+#[derive(Debug, thiserror::Error)]
+pub enum SharesRequestError {
+    /// The switch was not set.
+    #[error("{0}. Nothing was changed")]
+    Refused(SharesError),
+    /// The records cannot be read.
+    #[error(transparent)]
+    Unread(#[from] SharesError),
+}
+
+impl OperationError for SharesRequestError {
+    fn kind(&self) -> ErrorKind {
+        let (Self::Refused(error) | Self::Unread(error)) = self;
+        error.kind()
+    }
+}
+
+impl SharesRequestError {
+    fn of_switch(error: SharesError) -> Self {
+        if error.kind() == ErrorKind::Invalid { Self::Refused(error) } else { error.into() }
+    }
+}
+
+impl Operation for GetShares {
+    const NAME: &'static str = "key_shares";
+    type Reply = SharesStatus;
+    type Error = SharesRequestError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        Ok(status(control).await?)
+    }
+}
+
+impl Operation for EnableShares {
+    const NAME: &'static str = "enable_key_shares";
+    type Reply = SharesStatus;
+    type Error = SharesRequestError;
+
+    async fn run(self, control: &Control, progress: &Progress) -> Result<Self::Reply, Self::Error> {
+        control.keyring.turn_shares_on().await.map_err(SharesRequestError::of_switch)?;
+        progress("the holders write their shares");
+        Ok(await_change(control).await?)
+    }
+}
+
+impl Operation for DisableShares {
+    const NAME: &'static str = "disable_key_shares";
+    type Reply = SharesStatus;
+    type Error = SharesRequestError;
+
+    async fn run(self, control: &Control, progress: &Progress) -> Result<Self::Reply, Self::Error> {
+        control.keyring.turn_shares_off().await.map_err(SharesRequestError::of_switch)?;
+        progress("the machines write the keyring");
+        Ok(await_change(control).await?)
+    }
+}
+
+/// The status once no change is under way, or after [`PATIENCE`].
+pub(crate) async fn await_change(control: &Control) -> Result<SharesStatus, SharesError> {
+    let clock = &control.runtime.clock;
+    let deadline = clock.monotonic() + PATIENCE;
+    loop {
+        let status = status(control).await?;
+        if status.state != SharesState::Changing || clock.monotonic() >= deadline {
+            return Ok(status);
+        }
+        clock.sleep(POLL).await;
+    }
+}
+
+async fn status(control: &Control) -> Result<SharesStatus, SharesError> {
+    let progress = control.keyring.shares_progress().await?;
+    let SharesProgress { record, is_wanted, plan, obstacle, .. } = &progress;
+    let machines = control.keyring.all_holdings().await;
+    let epoch = record.target.as_ref().map(|target| &target.epoch);
+    let lacking = epoch.map(|epoch| machines.lacking(epoch)).unwrap_or_default();
+    let holders = epoch.into_iter().flat_map(|epoch| epoch.holders.keys());
+    let holders =
+        holders.map(|holder| HolderInfo { holder: *holder, has_share: !lacking.contains(holder) });
+    let has_plain = machines.0.iter().any(|machine| machine.has_plain);
+    let is_only_target = |id| Some(id) == epoch.map(|epoch| &epoch.id);
+    let has_older = machines.0.iter().any(|machine| !machine.epochs.keys().all(is_only_target));
+    let is_sealed_somewhere = machines.0.iter().any(|machine| machine.is_sealed);
+    let is_beginning = !record.is_sealed || has_plain;
+    let obstacle = obstacle.as_ref().filter(|_| is_beginning && !progress.is_complete());
+    let state = match is_wanted {
+        false if has_older || is_sealed_somewhere => SharesState::Changing,
+        false => SharesState::Off,
+        true if obstacle.is_some() => SharesState::Waiting,
+        true if progress.is_complete() && !has_older && !has_plain => SharesState::On,
+        true => SharesState::Changing,
+    };
+    let is_by_machines =
+        epoch.is_some_and(|it| it.holders.keys().all(|it| matches!(it, Holder::Machine(_))));
+    let opened_by = match plan.shortage {
+        Some(HolderShortage::OwnFiles) => SmallestTheft::KeyringFile,
+        _ if is_beginning => SmallestTheft::OneDrive,
+        _ if is_by_machines && !plan.has_own_files => SmallestTheft::TwoMachines,
+        _ => SmallestTheft::OneMachine,
+    };
+    Ok(SharesStatus {
+        state,
+        opened_by,
+        obstacle: obstacle.map(ToString::to_string),
+        epoch: epoch.map(|epoch| epoch.number),
+        holders: holders.collect(),
+    })
+}
+
+/// Says in health what a stolen drive opens, and what is wrong with this machine's shares.
+pub struct SharesCheck {
+    kv: Arc<dyn kv::Kv>,
+    keyring: Arc<KeyringRotation>,
+    /// The state takes several reads, so it serves until a control record changes.
+    known: Mutex<Option<(Revision, Arc<SharesProgress>)>>,
+}
+
+impl SharesCheck {
+    /// For this server.
+    pub fn new(control: &Control) -> Self {
+        Self { kv: control.kv.clone(), keyring: control.keyring.clone(), known: Mutex::default() }
+    }
+
+    async fn progress(&self) -> Option<Arc<SharesProgress>> {
+        let revision = self.kv.settled(kv::Slices::CONTROL).await.ok()?;
+        if let Some((_, known)) = self.known.lock().as_ref().filter(|(at, _)| *at == revision) {
+            return Some(known.clone());
+        }
+        let progress = Arc::new(self.keyring.shares_progress().await.ok()?);
+        *self.known.lock() = Some((revision, progress.clone()));
+        Some(progress)
+    }
+}
+
+#[async_trait::async_trait]
+impl HealthCheck for SharesCheck {
+    async fn findings(&self) -> Option<Findings> {
+        let progress = self.progress().await?;
+        let files = &self.keyring.files;
+        let is_sealed = files.shares().is_sealed();
+        let mut found = Findings::default();
+        found
+            .gauges
+            .push(("undercroft_keyring_in_plain", u64::from(!is_sealed && !files.is_own())));
+        if files.shares().custody() == KeyCustody::OwnFile {
+            return Some(found);
+        }
+        match &progress.obstacle {
+            _ if is_sealed => {}
+            Some(SharesError::Dev) => {}
+            Some(obstacle) => found.notes.push(format!("{EXPOSED}: {obstacle}")),
+            None if progress.is_wanted => {
+                found.notes.push(format!("{EXPOSED}: shares replace it once all holders run"))
+            }
+            None => found.notes.push(format!("{EXPOSED}: run `undercroft key shares on`")),
+        }
+        if is_sealed && progress.plan.shortage == Some(HolderShortage::TooFew) {
+            found.problems.push(FRAGILE.to_owned());
+        } else if is_sealed && progress.is_wanted && !progress.is_complete() {
+            found.notes.push(CHANGING.to_owned());
+        }
+        let failures = files.share_failures().into_iter();
+        found.problems.extend(failures.map(|why| {
+            format!("{why}. Check the space and the permissions there; the server retries")
+        }));
+        found.problems.extend(files.shares().outside_fault().map(|why| {
+            format!(
+                "the outside holder of a share fails, so a restart may lock this machine: {why}"
+            )
+        }));
+        found.notes.extend(files.replaced_shares().iter().map(|file| {
+            format!("the share in {} was damaged, and was replaced from the others", file.display())
+        }));
+        found.notes.extend(files.leftovers().iter().map(|path| {
+            format!("{} may hold keys in plain, which a stolen drive would reveal: move it off the drive, or delete it", path.display())
+        }));
+        Some(found)
+    }
+}
