@@ -1,8 +1,9 @@
-//! The backups of the metadata, their holds, and the saved copy of the keyring.
+//! The backups of the metadata, their holds, the saved copy of the keyring, and its shares.
 
 use control::backups::{GetBackups, StartBackup};
+use control::encryption::shares::{GetShares, SharesStatus};
 use control::metadata::{ListHolds, RemoveHold};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::fleet::FleetView;
 use super::paging::ListPage;
@@ -15,6 +16,10 @@ pub(super) async fn show(visit: &Visit) -> Outcome {
         true => Some(ListPage::asked(visit, visit.operate(ListHolds).await?.holds)?),
         false => None,
     };
+    let shares = match fleet.status.health.metadata.available {
+        true => Some(shares_view(&visit.operate(GetShares).await?)),
+        false => None,
+    };
     Reply::page(
         "cluster/backups.html",
         json!({
@@ -23,6 +28,7 @@ pub(super) async fn show(visit: &Visit) -> Outcome {
             "schedules": setup.schedules,
             "next_in_s": setup.schedules.iter().map(|schedule| schedule.next_in_s).min(),
             "is_keyring_saved": setup.is_keyring_saved,
+            "shares": shares,
             "holds": holds,
             "this": fleet.machine(fleet.this),
         }),
@@ -37,4 +43,18 @@ pub(super) async fn start(visit: &Visit) -> Outcome {
 pub(super) async fn remove_hold(visit: &Visit) -> Outcome {
     visit.operate(RemoveHold { id: visit.form.required("id")?.to_owned() }).await?;
     Ok(Reply::Back)
+}
+
+/// Names the holders as `undercroft key shares status` does.
+fn shares_view(status: &SharesStatus) -> Value {
+    let holders = status.holders.iter();
+    let holders: Vec<_> = holders
+        .map(|info| json!({ "name": info.holder.to_string(), "has_share": info.has_share }))
+        .collect();
+    json!({
+        "state": status.state,
+        "opened_by": status.opened_by,
+        "obstacle": status.obstacle,
+        "holders": holders,
+    })
 }

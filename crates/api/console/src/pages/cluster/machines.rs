@@ -85,8 +85,9 @@ pub(super) async fn abandon(visit: &Visit) -> Outcome {
 
 pub(super) async fn ban(visit: &Visit) -> Outcome {
     let id = given_up(visit).await?;
-    visit.operate(BanNode { id }).await?;
-    Ok(Reply::Go(Link::to(["cluster", "machines", &id.to_string()])))
+    let changed = visit.operate(BanNode { id }).await?;
+    let next = Link::to(["cluster", "machines", &id.to_string()]);
+    noted("The machine is banned", changed.note, next)
 }
 
 /// The machine of the path, if the operator has agreed to what its loss costs.

@@ -202,6 +202,8 @@ class Cluster(ConsoleCase):
             self.console.get("/cluster/backups"),
             "--backup-dir",
             "undercroft meta backup",
+            "What a stolen drive opens",
+            "one stolen drive opens the tables",
         )
         self.assert_refused(
             self.console.post("/cluster/backups", "StartBackup"), says="no schedule"
