@@ -7,7 +7,7 @@ use crate::accounting::{quotas, usage};
 use crate::backups::{GetBackups, StartBackup};
 use crate::buckets::{event_targets, functions, links, snapshots};
 use crate::encryption::switch::{DisableEncryption, EnableEncryption, GetEncryption};
-use crate::encryption::{kms, rewrite, rotations, sealing, shares};
+use crate::encryption::{exposed, kms, rewrite, rotations, sealing, shares};
 use crate::health::traffic::GetTraffic;
 use crate::identities::keys;
 use crate::identities::operators::{AddOperator, ListOperators, RemoveOperator};
@@ -130,6 +130,7 @@ pub static OPERATIONS: &[Entry] = &[
     Entry::routed::<kms::RewrapBucketKeys>(Post, "/v1/kms/rewrap"),
     Entry::routed::<rotations::ListRotations>(Get, "/v1/rotations"),
     Entry::routed::<rotations::Rotate>(Post, "/v1/rotations"),
+    Entry::routed::<exposed::ListExposed>(Get, "/v1/exposed-secrets"),
     Entry::routed::<rewrite::GetRewrite>(Get, "/v1/rewrite"),
     Entry::routed::<rewrite::StartRewrite>(Post, "/v1/rewrite"),
     Entry::routed::<shares::GetShares>(Get, "/v1/key-shares"),

@@ -205,6 +205,22 @@ pub async fn rotate_past(
     .await
 }
 
+/// The authority's generation, if a thief may know its key. It must then be replaced: [`seal_anew`] would only hide that.
+///
+/// # Errors
+/// Those of the store.
+#[runtime::boxed]
+pub async fn exposed_generation(
+    records: &Records,
+    sealer: &Sealer,
+) -> Result<Option<u64>, KvError> {
+    let Some((stored, _)) = records.find::<Stored>(&records::key(KIND)?).await? else {
+        return Ok(None);
+    };
+    let is_exposed = stored.sealed.as_ref().is_some_and(|sealed| sealer.is_exposed(sealed));
+    Ok(is_exposed.then(|| stored.rotated.map_or(0, |rotated| rotated.generation)))
+}
+
 /// Seals the authority with `sealer` if it lies in plain, or under a key of the keyring that is former for it. Gives whether it did.
 ///
 /// # Errors

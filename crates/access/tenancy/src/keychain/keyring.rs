@@ -112,13 +112,13 @@ impl Known {
     }
 
     /// The same with the keys of `next` in use.
-    fn using(self, next: Pair) -> Self {
+    fn using(self, next: Pair, now: UnixMillis) -> Self {
         Self {
             in_use: next,
             next: None,
             former: [&self.former[..], &self.in_use.ids()].concat(),
             next_kind: RotationKind::Routine,
-            last_theft: LastTheft::after(self.last_theft, self.next_kind, next.ids()),
+            last_theft: LastTheft::after(self.last_theft, self.next_kind, next.ids(), now),
             ..self
         }
     }
@@ -273,6 +273,11 @@ impl Sealer {
         let under = hex::decode(sealed).and_then(|sealed| sealing_key(&sealed).ok());
         let theft = self.known.last_theft.as_ref();
         under.zip(theft).is_some_and(|(under, theft)| !theft.unexposed.contains(&under))
+    }
+
+    /// When the keys of the last rotation after a theft came into use. The thief knows no secret that was made since.
+    pub fn unexposed_since(&self) -> Option<UnixMillis> {
+        self.known.last_theft.as_ref().map(|theft| theft.since_ms)
     }
 
     /// The generation of a new key that this seals.
@@ -466,7 +471,8 @@ impl Keychain {
         let Some((known, revision)) = self.known().await? else { return Ok(()) };
         let next = known.next.filter(|next| [next.cluster, next.control] == *keys);
         let Some(next) = next else { return Ok(()) };
-        self.replace(Some(revision), &known.using(next)).await.map(drop)
+        let now = self.inner.runtime.clock.now();
+        self.replace(Some(revision), &known.using(next, now)).await.map(drop)
     }
 
     /// Says that nothing is sealed any more under what was former for `sealer`.
@@ -595,10 +601,11 @@ mod tests {
         assert_eq!(serde_json::to_string(&known).expect("JSON"), text);
         assert_eq!(serde_json::from_str::<Known>(&text).expect("a record"), known);
 
-        let last_theft = LastTheft::after(None, RotationKind::AfterTheft, pair(1).ids());
+        let last_theft =
+            LastTheft::after(None, RotationKind::AfterTheft, pair(1).ids(), UnixMillis(7));
         let known = Known { next_kind: RotationKind::AfterTheft, last_theft, ..known };
         let text = format!(
-            r#"{},"next_kind":"after_theft","last_theft":{{"generation":1,"unexposed":["{}","{}"]}}}}"#,
+            r#"{},"next_kind":"after_theft","last_theft":{{"generation":1,"since_ms":7,"unexposed":["{}","{}"]}}}}"#,
             text.trim_end_matches('}'),
             uuid(1),
             uuid(2)

@@ -8,6 +8,7 @@
 
 use keys::KeyId;
 use serde::{Deserialize, Serialize};
+use types::UnixMillis;
 
 /// The reason for a rotation of the keyring.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -53,6 +54,8 @@ impl KeyGeneration {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct LastTheft {
     pub(super) generation: KeyGeneration,
+    /// When its keys came into use.
+    pub(super) since_ms: UnixMillis,
     /// The keys that have come into use since, oldest first: each rotation appends its cluster key and its control key. A list of the
     /// exposed ones would be incomplete, because the keyring's file also keeps the keys of abandoned rotations, which no record names.
     pub(super) unexposed: Vec<KeyId>,
@@ -60,7 +63,12 @@ pub(super) struct LastTheft {
 
 impl LastTheft {
     /// The state that follows `last` when a rotation of this `kind` puts `keys` into use.
-    pub(super) fn after(last: Option<Self>, kind: RotationKind, keys: [KeyId; 2]) -> Option<Self> {
+    pub(super) fn after(
+        last: Option<Self>,
+        kind: RotationKind,
+        keys: [KeyId; 2],
+        now: UnixMillis,
+    ) -> Option<Self> {
         match kind {
             RotationKind::Routine => last.map(|mut last| {
                 last.unexposed.extend(keys);
@@ -68,7 +76,8 @@ impl LastTheft {
             }),
             RotationKind::AfterTheft => {
                 let former = last.map_or(0, |last| last.generation.0);
-                Some(Self { generation: KeyGeneration(former + 1), unexposed: keys.into() })
+                let generation = KeyGeneration(former + 1);
+                Some(Self { generation, since_ms: now, unexposed: keys.into() })
             }
         }
     }

@@ -16,6 +16,7 @@ use control::{
 use types::{DriveId, JoinTokenId, NodeId};
 
 use super::CallArgs;
+use super::theft::StolenArgs;
 
 /// `status`.
 #[derive(Debug, Args)]
@@ -85,6 +86,12 @@ pub enum NodeCommand {
     /// this makes unreadable. It also voids the join tokens and the join secret, and replaces the certificate authority.
     /// After a theft, use `node stolen`.
     Ban(OneNode),
+    /// Ban a stolen machine, and replace the keys it knew.
+    ///
+    /// Replaces the certificate authority, the keyring, and the keys of buckets, tables and queues for new data. It voids
+    /// the join tokens and the join secret, ends all sessions, and lists the secrets that you must replace yourself. It
+    /// asks no question, and is safe to repeat. See SECURITY.md.
+    Stolen(StolenArgs),
     /// Admit a machine that was restored from an old image.
     ///
     /// A machine replaces its key when one of its disks leaves, and the others then refuse the former key. Take the key
@@ -310,6 +317,7 @@ impl NodeCommand {
             Self::Ban(OneNode { id, call }) => {
                 call.give_up(losses::CountNodeLoss { id }, nodes::BanNode { id })
             }
+            Self::Stolen(args) => args.run(),
             Self::AcceptKey { node, key } => {
                 node.call.run(authority::AcceptNodeKey { id: node.id, key })
             }

@@ -27,6 +27,7 @@ mod snapshots;
 mod status;
 mod tables;
 mod tenants;
+mod theft;
 mod trace;
 mod usage;
 

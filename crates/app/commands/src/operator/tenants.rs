@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::builder::BoolishValueParser;
 use clap::{Args, Subcommand};
-use control::encryption::{rewrite, rotations};
+use control::encryption::{exposed, rewrite, rotations};
 use control::{identities::keys, tenants};
 
 use super::keyring::{SaveArgs, UnlockArgs};
@@ -17,10 +17,10 @@ const ROOT_NOTICE: &str = "Notice: this is a key of the tenant's root, which may
 const NO_KEYS: &str = "No keys were made with `undercroft key create`. The first root key is not listed: it is in \
     credentials.json in the metadata directory (with `dev`, in --dir), unless the server got it from --credentials or \
     UNDERCROFT_ACCESS_KEY_ID.";
-const SAVE_AGAIN: &str = "\nThe keyring has new keys, and your copy of it stops opening the data within seconds. Save it \
-    again now: `undercroft key save FILE`.";
-const OLD_OBJECTS: &str =
-    "Existing objects keep their data keys until you run `undercroft key rewrite`.";
+const SAVE_AGAIN: &str = "\nThe keyring has new keys, which your copy lacks. Save it again now: `undercroft key save FILE`. \
+    With shares, the rotation waits for that. Without them, your copy stops opening the data within seconds.";
+const OLD_OBJECTS: &str = "Existing objects keep their data keys until you run `undercroft key rewrite`. \
+    `undercroft key exposed` lists the secrets that you must replace yourself.";
 const REWRITE_INCOMPLETE: &str = "Warning: some objects still have their former keys. The server's log names the failed \
     versions. Mend or delete them, let the open uploads end, and run `undercroft key rewrite` again.";
 
@@ -166,6 +166,8 @@ pub enum KeyCommand {
     },
     /// Show the progress of key rotations.
     Rotations(CallArgs),
+    /// List the secrets to replace after a theft.
+    Exposed(CallArgs),
     /// Re-encrypt old objects after `key rotate --all`.
     ///
     /// The server reads and writes every version from before that rotation, in the background. ETags, version ids, dates and
@@ -300,6 +302,7 @@ impl KeyCommand {
                 }
                 Ok(())
             }
+            Self::Exposed(call) => call.run(exposed::ListExposed),
             Self::Shares(command) => command.run(),
             Self::Unlock(args) => args.run(),
             Self::Save(args) => args.run(),

@@ -1,5 +1,6 @@
 //! Operations on encryption at rest, and on its keys.
 
+pub mod exposed;
 pub mod kms;
 pub mod rewrite;
 pub mod rotations;

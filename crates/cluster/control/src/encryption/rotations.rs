@@ -39,6 +39,9 @@ pub struct RotationInfo {
     pub of: String,
     /// Its progress in words.
     pub state: String,
+    /// Set while the keyring's new keys are not in use yet.
+    #[serde(default)]
+    pub is_waiting: bool,
     /// When a tenant's rotation began, in milliseconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<u64>")]
@@ -113,6 +116,7 @@ async fn list(control: &Control) -> Result<Vec<RotationInfo>, RotationsError> {
     let keyring = control.keyring.progress().await?.map(|progress| RotationInfo {
         of: "keyring".to_owned(),
         state: describe(&progress),
+        is_waiting: progress != KeyringProgress::Resealing,
         began_at_ms: None,
     });
     let tenants = control.keyring.keychain.rotations(None, limits::LIST_PAGE_MAX_KEYS).await?;
@@ -122,6 +126,7 @@ async fn list(control: &Control) -> Result<Vec<RotationInfo>, RotationsError> {
             Some(table) => format!("table {table} is being resealed: {}", sealed_so_far(&rotation)),
             None => "begins".to_owned(),
         },
+        is_waiting: false,
         began_at_ms: Some(rotation.began_at),
     });
     Ok(keyring.into_iter().chain(tenants).collect())

@@ -13,7 +13,7 @@ mod error;
 mod holds;
 mod live_move;
 mod orphans;
-mod outbound;
+pub(crate) mod outbound;
 mod recover;
 mod restore;
 mod status;

@@ -8,6 +8,7 @@ use kv::transfer::read_records;
 use kv::{Cursor, Entry, KeyRange, Kv, KvError};
 use runtime::disk::Disk;
 use serde::Deserialize;
+use serde_json::Value;
 use types::AccountId;
 
 use super::error::MetadataError;
@@ -42,11 +43,21 @@ pub(super) fn in_backup(disk: &dyn Disk, file: &Path) -> Result<Vec<String>, Met
 
 /// One line for each target in the store.
 pub(super) async fn in_store(kv: &dyn Kv) -> Result<Vec<String>, KvError> {
+    matching(kv, |_| true).await
+}
+
+/// One line for each target in the store whose record may hold a secret.
+pub(crate) async fn with_secrets(kv: &dyn Kv) -> Result<Vec<String>, KvError> {
+    let lacks_secret = |record: Value| record["sealed_secret"].is_null();
+    matching(kv, |entry| !serde_json::from_slice(&entry.value).is_ok_and(lacks_secret)).await
+}
+
+async fn matching(kv: &dyn Kv, is_wanted: impl Fn(&Entry) -> bool) -> Result<Vec<String>, KvError> {
     let mut lines = Vec::new();
     for (kind, purpose) in KINDS {
         let mut entries = Cursor::live(kv, range(kind)?);
         while let Some(entry) = entries.next().await? {
-            lines.push(describe(purpose, &entry));
+            lines.extend(is_wanted(&entry).then(|| describe(purpose, &entry)));
         }
     }
     Ok(lines)

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use anyhow::Context as _;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use keys::{KeyId, Keyring};
@@ -15,7 +16,7 @@ use object_records::Record as _;
 use object_records::hold::{self, Hold};
 use runtime::{Progress, Runtime, Worker};
 use tenancy::access_keys::AccessKeys;
-use tenancy::{Keychain, RotationKind, Stage};
+use tenancy::{Keychain, RotationKind, Sealer, Stage};
 use tokio::sync::Mutex;
 use types::{NodeId, Revision, UnixMillis};
 
@@ -308,8 +309,7 @@ impl KeyringRotation {
                 let Some(sealer) = sealer else { return Ok(Progress::Idle(LOOK)) };
                 let tenants = self.keychain.rotate_former(&sealer).await?;
                 let access_keys = self.access_keys.seal_anew(&sealer).await?;
-                let authority =
-                    authority::seal_anew(&self.records, &self.keychain, &sealer).await?;
+                let authority = self.renew_authority(&sealer).await?;
                 let buckets = self.files.bucket_keys().rewrap_former(&sealer).await?;
                 let services =
                     secret_fields::reseal(&*self.kv, &self.writer, &self.keychain, &sealer).await?;
@@ -327,7 +327,19 @@ impl KeyringRotation {
     /// The authority's key may lie in plain since before there was a keyring.
     async fn seal_authority(&self) -> anyhow::Result<bool> {
         let Some(sealer) = self.keychain.sealer().await? else { return Ok(false) };
-        authority::seal_anew(&self.records, &self.keychain, &sealer).await?;
+        self.renew_authority(&sealer).await?;
+        Ok(true)
+    }
+
+    /// Reseals an authority that is under former keys, or replaces it after a theft. Returns whether there was one.
+    async fn renew_authority(&self, sealer: &Sealer) -> anyhow::Result<bool> {
+        let Some(generation) = authority::exposed_generation(&self.records, sealer).await? else {
+            return Ok(authority::seal_anew(&self.records, &self.keychain, sealer).await?);
+        };
+        let (cluster, _) =
+            crate::records::read_record(&*self.kv).await?.context("the cluster has no record")?;
+        authority::rotate_past(&self.records, &self.keychain, cluster.id.parse()?, generation)
+            .await?;
         Ok(true)
     }
 }
