@@ -58,7 +58,7 @@ setup: {}
 settings: {}
 # Further variables, such as UNDERCROFT_METADATA from a Secret. They override the chart's own.
 extraEnv: []
-# Further volumes of the pod and their mounts, for the files that settings name: tokens, passwords, certificates, a keyring.
+# Further volumes of the pod and their mounts, for the files that settings name: tokens, passwords, certificates, an unlock file.
 extraVolumes: []
 extraVolumeMounts: []
 # Containers that run before the server. With `restartPolicy: Always` one keeps running, as Vault Agent must.
