@@ -11,7 +11,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} serves no metrics."
-          description: Read its log. It is stopped, unreachable, or waits for the other nodes.
+          description: Read its log. It is stopped, unreachable or locked, or waits for the other nodes.
       - alert: UndercroftClusterDown
         # Service discovery drops a pod without an address, so a stopped cluster may have no `up` at all.
         expr: >-
@@ -21,7 +21,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No node of {{ $labels.job }} serves metrics."
-          description: Start the nodes. Each waits for a majority of the metadata replicas.
+          description: Start the nodes. Each waits for a majority of the metadata replicas, and for a second share of the keyring.
       - alert: UndercroftUnhealthy
         expr: min by (namespace, job) (undercroft_health) == 0
         for: 2m
