@@ -18,6 +18,8 @@ pub(crate) struct KeyringFacts {
     path: PathBuf,
     /// Why a start would have no keyring.
     fault: Option<String>,
+    /// Set when the drives have share files, so that a keyring in plain must not be put there.
+    has_shares: bool,
     /// The kind of file system under the operator's own file, if it does not last.
     volatile: Option<String>,
     /// Keyrings on the drives, although the operator named a file.
@@ -68,6 +70,7 @@ fn inspect(path: PathBuf, is_own: bool, drives: &[PathBuf]) -> KeyringFacts {
     KeyringFacts {
         path,
         fault,
+        has_shares: has_share || !shares.faults.is_empty(),
         volatile: mount.map(|mount| mount.kind),
         leftovers,
         damaged_shares: shares.faults,
@@ -83,6 +86,14 @@ pub(crate) fn judge(
         ServerFacts::Running { .. } => Secrets.warning(
             fault,
             "give this command the server's --keyring; otherwise run `undercroft key save FILE` before the server stops",
+        ),
+        _ if facts.has_shares && has_peers => Secrets.warning(
+            fault,
+            "a start asks the other machines for theirs; if it stays locked, run `undercroft key unlock FILE`",
+        ),
+        _ if facts.has_shares => Secrets.error(
+            fault,
+            "a start stays locked: mount the other drives, or start it and run `undercroft key unlock FILE`",
         ),
         _ if has_peers => Secrets.warning(
             fault,

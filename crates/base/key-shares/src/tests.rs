@@ -1,3 +1,5 @@
+//! Shares and their files, without disks.
+
 use std::collections::BTreeSet;
 
 use keys::{Keyring, Purpose};

@@ -176,6 +176,7 @@ pub static OPERATIONS: &[Entry] = &[
     Entry::routed::<site::ListKept>(Get, "/v1/site/kept"),
     Entry::local::<site::AddSite>(),
     Entry::local::<site::ChangeSite>(),
+    Entry::local::<site::ReplaceSiteSecret>(),
     Entry::local::<site::SwitchOver>(),
     Entry::local::<site::PromoteSite>(),
     Entry::local::<site::RejoinSite>(),
@@ -354,6 +355,7 @@ mod tests {
                 ("site_status change_site switch_over promote_site", json!({})),
                 ("rejoin_site remove_site list_kept", json!({})),
                 ("add_site", json!({ "to": "x", "access_key": "a", "secret_key": "b" })),
+                ("replace_site_secret", json!({ "secret": "x" })),
                 ("recover_kept discard_kept", json!({ "id": "x" })),
                 ("export_setup export_secrets describe_machine export_access_key", json!({})),
                 (

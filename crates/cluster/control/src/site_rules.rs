@@ -70,6 +70,7 @@ const ON_EVERY_SITE: &[&str] = &[
     // The pair. These operations check the role themselves.
     "add_site",
     "change_site",
+    "replace_site_secret",
     "switch_over",
     "promote_site",
     "rejoin_site",

@@ -331,7 +331,7 @@ impl Unlock {
         }
     }
 
-    /// With an outside database a banned machine reads the records, and would otherwise wait for ever.
+    /// With an outside database a banned machine reads the records, and would otherwise wait without end.
     async fn refuse_if_shut_out(&self, judge: &Judge) -> anyhow::Result<()> {
         let Some(id) = self.node.as_ref().and_then(|node| node.id()) else { return Ok(()) };
         match membership::nodes::get(&judge.records, id).await {

@@ -1,4 +1,4 @@
-//! The cluster's certificate authority, at `/authority`: made at the first start, loaded by whoever issues certificates, and replaced by
+//! The cluster's certificate authority, at `/authority`: made at the first start, loaded to issue certificates, and replaced by
 //! [`rotate`]. One commit replaces it, because members know each other by their keys (`net/src/roster.rs`). Each machine then renews its certificate.
 //!
 //! The record holds a private key, which makes nodes. So it is sealed under the cluster's keyring, as secrets of access keys are: who reads the

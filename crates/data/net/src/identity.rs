@@ -257,7 +257,7 @@ pub(crate) fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, Id
 }
 
 /// The certificates of `pem` and nothing else, without line ends behind them: they are shown to others, and a key stands
-/// beside them.
+/// with them.
 pub(crate) fn certificate_texts(pem: &str) -> impl Iterator<Item = &str> {
     const END: &str = "-----END CERTIFICATE-----";
     let whole = pem.split_inclusive(END).filter(|part| part.ends_with(END));

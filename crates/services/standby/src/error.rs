@@ -19,6 +19,11 @@ pub enum SiteError {
         "this site is paired with {0} already: `undercroft site set --to` changes that address, and `undercroft site remove` ends the pair"
     )]
     Paired(String),
+    /// The new secret of the pair could be guessed.
+    #[error(
+        "the secret needs at least 32 random characters: make them with `openssl rand -hex 32`. Nothing was changed"
+    )]
+    ShortSecret,
     /// Release 0.3 would take writes on a standby.
     #[error("a pair of sites needs format 4: run `undercroft upgrade finalize` at both sites")]
     OldFormat,
@@ -107,6 +112,7 @@ impl SiteError {
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::OldFormat
+            | Self::ShortSecret
             | Self::MalformedUrl { .. }
             | Self::NotEncrypted(_)
             | Self::NoOwnUrl

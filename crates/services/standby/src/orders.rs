@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use tenancy::site::{SiteRecord, SiteRole};
+use tenancy::Secret;
+use tenancy::site::{self, SiteRecord, SiteRole};
 use types::units::TimeSpan;
 
 use crate::answers::CALL_BACK;
@@ -15,6 +16,7 @@ use crate::report::{LossReport, millis};
 use crate::roles::{OrderRefusal, SiteStanding};
 use crate::site::LocalSite;
 
+const SECRET_MIN_CHARS: usize = 32;
 const HANDOVER_LIMIT_DEFAULT: Duration = Duration::from_secs(30);
 /// An order waits this long for each of its steps. A new leader takes over in less.
 const STEP_WAIT: Duration = Duration::from_secs(30);
@@ -174,6 +176,36 @@ impl LocalSite {
             Ok(self.commit(records::write(Some(&pair), &site, &next)?).await?.then_some(()))
         };
         kv::transact(&self.config.runtime, order).await?;
+        self.await_in_force().await
+    }
+
+    /// Replaces the secret that signs the calls between the sites. They cannot talk until both have the same. The line does
+    /// not carry it, because a thief of the former secret could send a new one too.
+    ///
+    /// # Errors
+    /// [`SiteError`].
+    #[runtime::boxed]
+    pub async fn replace_secret(&self, secret: &Secret) -> Result<(), SiteError> {
+        let secret = secret.expose().trim();
+        if secret.chars().count() < SECRET_MIN_CHARS {
+            return Err(SiteError::ShortSecret);
+        }
+        let order = || async {
+            let pair = self.read_paired().await?;
+            let sealer = self.config.keychain.sealer().await?.ok_or(SiteError::NoKeyring)?;
+            let sealed_secret = sealer.seal(&site::key()?, secret.as_bytes());
+            let mut next = pair.standing.clone();
+            next.state.is_settled = false;
+            let site = SiteRecord { sealed_secret, ..pair.site.clone() };
+            let mut batch = records::write(Some(&pair), &site, &next)?;
+            batch.guard(sealer.guard());
+            Ok::<_, SiteError>(self.commit(batch).await?.then_some(()))
+        };
+        kv::transact(&self.config.runtime, order).await?;
+        self.await_in_force().await
+    }
+
+    async fn await_in_force(&self) -> Result<(), SiteError> {
         (self.config.wake)();
         let is_done = |own: &SiteStanding| own.state.is_settled || own.state.awaits_fence;
         self.await_own(STEP_WAIT, "the change is not in force yet", is_done).await.map(drop)

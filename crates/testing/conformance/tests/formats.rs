@@ -250,6 +250,28 @@ fn a_store_of_format_5_opens_whole_and_collects_what_its_dead_process_had_pinned
 }
 
 #[test]
+fn a_store_of_format_5_opens_with_two_of_its_shares() {
+    soak::needs!(Python);
+    let scratch = Scratch::new();
+    unpack_golden("format-5-shares.tar.xz", &scratch);
+    std::fs::remove_file(scratch.data().join("b/meta/keyring.shares.json")).expect("a share");
+    let flags = ["--data=data/a", "--data=data/b", "--data=data/c"];
+    let run = |words: &[&str]| undercroft(&scratch, &[words, &flags].concat()).succeeded();
+    let token = run(&["secret", "admin-token"]).stdout;
+    assert_eq!(token.trim().len(), 64);
+    let launch = flags.into_iter().fold(Launch::subcommand(&scratch, "serve"), Launch::arg);
+    let server = launch.start().expect("a start");
+    step(&server, &scratch, "check").succeed();
+    assert_eq!(run(&["secret", "admin-token"]).stdout, token);
+    assert!(run(&["key", "exposed", "--json"]).json()["new_keys_at_ms"].is_u64());
+    crate::lifecycle::await_health(&server, |_| {
+        run(&["key", "shares", "status", "--json"]).json()["state"] == "on"
+    });
+    server.stop();
+    run(&["check"]);
+}
+
+#[test]
 fn kept_identities_policies_and_acls_decide_as_they_did() {
     soak::needs!(Python);
     let scratch = Scratch::new();

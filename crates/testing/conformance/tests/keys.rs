@@ -6,10 +6,12 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use conformance::{Client, Launch, Scratch, Server, get, undercroft};
 use serde_json::{Value, json};
 
+use crate::keyring::ask;
 use crate::lifecycle::{await_health, await_status};
 
 const TOKEN: &str = "token-of-the-mock";
@@ -123,6 +125,34 @@ fn objects_wait_for_a_sealed_vault_and_can_leave_it() {
     server.stop();
 
     let server = started(&plain());
+    outage(&server, &scratch, &["back"]);
+    server.stop();
+}
+
+#[test]
+fn a_start_stays_locked_until_vault_gives_its_share() {
+    soak::needs!(Python);
+    let (scratch, is_sealed) = (Scratch::new(), Arc::new(AtomicBool::new(false)));
+    fs::write(scratch.path().join("token"), TOKEN).expect("written");
+    let address = format!("--vault-address={}", mock_vault(is_sealed.clone()));
+    let launch = Launch::serve(&scratch, &["a"]).arg(address).arg("--vault-token-file=token");
+    let launch = launch.arg("--unlock-vault");
+    let server = started(&launch);
+    outage(&server, &scratch, &["fill"]);
+    ask(&scratch, "key save saved.json").succeeded();
+    await_health(&server, |_| ask(&scratch, "key shares status --json").json()["state"] == "on");
+    server.stop();
+    assert!(!scratch.path().join("meta/keyring.json").exists());
+
+    is_sealed.store(true, Ordering::Relaxed);
+    let is_locked = || {
+        let status = ask(&scratch, "status");
+        let said = status.stdout + &status.stderr;
+        said.contains("locked") && said.contains("Vault is sealed")
+    };
+    assert!(launch.start_and_kill_when(Duration::from_secs(60), is_locked));
+    is_sealed.store(false, Ordering::Relaxed);
+    let server = started(&launch);
     outage(&server, &scratch, &["back"]);
     server.stop();
 }

@@ -74,6 +74,7 @@ mod switched_off;
 mod systemd;
 mod table_permissions;
 mod tables;
+mod thefts;
 mod tls;
 mod traces;
 mod two_sites;

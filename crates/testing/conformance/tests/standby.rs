@@ -77,6 +77,12 @@ fn the_standby_keeps_what_was_deleted_or_is_never_sent() {
 }
 
 #[test]
+fn a_pair_gets_shares_and_new_secrets_and_still_fails_over() {
+    soak::needs!(Python);
+    tell(&["after_a_theft"]);
+}
+
+#[test]
 fn a_new_tenant_gets_the_data_of_its_number_only_from_an_operator() {
     soak::needs!(Python);
     tell(&["reused_number"]);

@@ -23,7 +23,7 @@ pub(super) fn backup(file: &Path, summary: &BackupSummary) -> String {
     });
     format!(
         "{file}: {records} records as of revision {revision}, {bytes} bytes, verified.\n{}\
-         The keyring is not in the backup, and no object can be read without it: keep a copy of keyring.json elsewhere (undercroft key save FILE).\n",
+         The keyring is not in the backup, and no object can be read without it: keep a copy of it elsewhere (undercroft key save FILE).\n",
         hold.unwrap_or_default()
     )
 }
@@ -147,7 +147,7 @@ impl Render for Restored {
         )?;
         self.put_aside.iter().try_for_each(|path| writeln!(out, "Former metadata: {path}"))?;
         out.write_str(
-            "Next: start every machine, restore your copy of keyring.json if `undercroft status` asks for it, and run \
+            "Next: start every machine, give it your saved keyring if `undercroft status` asks for that, and run \
              `undercroft recover`, then `undercroft meta verify`. The shards of later writes stay until you run `undercroft meta reconcile`.\n",
         )
     }

@@ -90,7 +90,7 @@ pub enum NodeCommand {
     ///
     /// Replaces the certificate authority, the keyring, and the keys of buckets, tables and queues for new data. It voids
     /// the join tokens and the join secret, ends all sessions, and lists the secrets that you must replace yourself. It
-    /// asks no question, and is safe to repeat. See SECURITY.md.
+    /// asks no question, and is safe to repeat. See docs/operate/theft.md.
     Stolen(StolenArgs),
     /// Admit a machine that was restored from an old image.
     ///

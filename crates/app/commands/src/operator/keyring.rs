@@ -113,7 +113,7 @@ impl Render for SavedKeyring {
         if self.begins_shares {
             writeln!(
                 out,
-                "Shares now replace the keyring on the drives, so a stolen drive opens nothing. If too many drives or \
+                "Shares now replace the keyring on the drives, and any two open it. If too many drives or \
                  machines are lost, only this copy opens the data. See `undercroft key shares status`."
             )?;
         }

@@ -67,6 +67,9 @@ impl Render for SharesStatus {
         let epoch = self.epoch.map(|number| format!(" (epoch {number})")).unwrap_or_default();
         writeln!(out, "Shares:     {state}{epoch}")?;
         writeln!(out, "Opened by:  the theft of {}", in_words(self.opened_by))?;
+        if let Some(warning) = &self.warning {
+            writeln!(out, "Warning:    {warning}")?;
+        }
         if let Some(obstacle) = &self.obstacle {
             writeln!(out, "Obstacle:   {obstacle}")?;
         }

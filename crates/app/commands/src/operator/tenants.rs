@@ -185,7 +185,7 @@ pub enum KeyCommand {
     Save(SaveArgs),
     /// Keep the keyring on the drives only as shares.
     ///
-    /// Any two machines then open it, or two drives of a single server. See docs/operate/keys.md.
+    /// Any two machines then open it, or two drives of a single server. See docs/operate/shares.md.
     #[command(subcommand)]
     Shares(SharesCommand),
     /// Unlock a machine with your saved keyring.
@@ -206,7 +206,7 @@ pub struct ScopeArgs {
     all_tenants: bool,
     /// Rotate the keyring and all tenants' keys; then run `key save` at once.
     ///
-    /// Your saved copy stops decrypting objects and tables. Keep it for as long as you keep older backups.
+    /// Your saved copy lacks the new keys. Keep it for as long as you keep older backups.
     #[arg(long)]
     keyring: bool,
     /// After a theft: rotate the keyring, give buckets and queues new keys, and end all sessions.

@@ -3,10 +3,10 @@
 //! The command runs the steps of the manual in their order. Each may be repeated, so a run that has failed is simply run again.
 
 use std::fmt::{self, Write as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use control::encryption::exposed::{ExposedSecrets, ListExposed};
 use control::encryption::rotations::{ListRotations, Rotate};
@@ -54,6 +54,11 @@ struct TheftReport {
 impl StolenArgs {
     pub(super) fn run(self) -> anyhow::Result<()> {
         let Self { id, save, call } = self;
+        ensure!(
+            save != Path::new("-"),
+            "--save needs a file, because the new keys wait for a verified copy. Nothing was changed: without a place \
+             for a file, follow the single steps in docs/operate/theft.md"
+        );
         let file = keyring::resolved(&save)?;
         // Nothing may delay the ban, so the count of what it costs comes later.
         output::progress("Banning the machine.");
@@ -152,7 +157,10 @@ impl Render for TheftReport {
 
 impl Render for ExposedSecrets {
     fn render(&self, out: &mut String) -> fmt::Result {
-        writeln!(out, "You must still replace these, which `undercroft key exposed` lists again.")?;
+        writeln!(
+            out,
+            "You must still replace these. docs/operate/theft.md says how, and `undercroft key exposed` lists them again."
+        )?;
         if self.new_keys_at_ms.is_none() {
             writeln!(
                 out,

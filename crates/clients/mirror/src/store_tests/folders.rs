@@ -140,6 +140,7 @@ async fn a_broken_link_on_a_drive_is_a_bucket_that_cannot_be_listed() {
 async fn no_key_makes_the_directory_look_like_a_drive() {
     for keys in [
         &["site/meta/keyring.json"][..],
+        &["site/meta/keyring.shares.json"],
         &[".undercroft"],
         &["x/.minio.sys/format.json"],
         &["x/drive.json", "x/segments/0"],

@@ -68,10 +68,13 @@ fn is_drive(dir: &Path) -> bool {
     dir.join(SYSTEM_FOLDER).exists() || is_own_drive(dir)
 }
 
+/// A metadata directory has the keyring in plain, or a share of it.
+const KEYRING_FILES: [&str; 2] = ["meta/keyring.json", "meta/keyring.shares.json"];
+
 /// Whether `dir` is a drive or a data directory of Undercroft.
 pub(super) fn is_own_drive(dir: &Path) -> bool {
     let has = |name| dir.join(name).exists();
-    (has("drive.json") && has("segments")) || has("meta/keyring.json")
+    (has("drive.json") && has("segments")) || KEYRING_FILES.into_iter().any(has)
 }
 
 fn is_mount(dir: &Path) -> io::Result<bool> {
@@ -267,7 +270,7 @@ impl FolderStore {
         let _turn = (path.ends_with("drive.json") || path.ends_with("segments"))
             .then(|| self.naming.lock());
         let marks_drive = path.ends_with(SYSTEM_FOLDER)
-            || path.ends_with("meta/keyring.json")
+            || KEYRING_FILES.iter().any(|file| path.ends_with(file))
             || path == self.root.join(".undercroft")
             || (path.ends_with("drive.json") && has_sibling("segments"))
             || (path.ends_with("segments") && has_sibling("drive.json"));

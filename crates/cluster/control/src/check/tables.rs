@@ -1,11 +1,12 @@
 //! The checks that need the keyring: tables (`tables::check`), the keys of buckets, queues, and sealed control records.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use bucket_keys::KeyFault;
 use events::QueueFault;
-use host::keyring;
+use host::keyring::{self, SHARES};
+use host::places::META_INSIDE;
 use keys::{Keyring, sealing_key};
 use kv::{Cursor, KeyRange, KvError, Reader, control};
 use runtime::Runtime;
@@ -22,7 +23,7 @@ const QUEUE_REMEDY: &str = "Receive the messages that can be read, then delete t
 /// The keyrings of a store that is stopped: the one that was named, or all that are where a start looks for one.
 ///
 /// # Errors
-/// When the one that was named cannot be used.
+/// When the one that was named cannot be used, or the shares here are too few.
 pub(super) fn keyrings<'a>(
     file: KeyringFile<'_>,
     drives: impl Iterator<Item = &'a Path>,
@@ -31,7 +32,14 @@ pub(super) fn keyrings<'a>(
         KeyringFile::Named(named) => named,
         KeyringFile::Default(path) => {
             let drives: Vec<_> = drives.map(Path::to_owned).collect();
-            return Ok(keyring::at_rest(&RealDisk, path, &drives));
+            let keyrings = keyring::at_rest(&RealDisk, path, &drives);
+            let has_share = |drive: &PathBuf| drive.join(META_INSIDE).join(SHARES).exists();
+            // The other share may be on another machine or in Vault, so nothing is known to be lost.
+            ensure!(
+                !keyrings.is_empty() || !drives.iter().any(has_share),
+                "these drives have only one share of the keyring, so nothing was checked: name your saved keyring with --keyring"
+            );
+            return Ok(keyrings);
         }
     };
     match keyring::read(named).context("the keyring cannot be used")? {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use host::keyring::{HolderShortage, KeyringRotation, SharesError, SharesProgress};
+use host::keyring::{HolderShortage, KeyringRotation, ShareHoldings, SharesError, SharesProgress};
 use key_shares::Holder;
 use membership::nodes::KeyCustody;
 use parking_lot::Mutex;
@@ -44,8 +44,11 @@ pub struct DisableShares;
 pub struct SharesStatus {
     /// How far they are.
     pub state: SharesState,
-    /// The smallest theft that opens the keyring.
+    /// The smallest theft that opens the keyring, if each drive is a disk of its own.
     pub opened_by: SmallestTheft,
+    /// Set if one disk has two shares, and so opens the keyring. It says which.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
     /// Why shares cannot begin now.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub obstacle: Option<String>,
@@ -198,10 +201,18 @@ async fn status(control: &Control) -> Result<SharesStatus, SharesError> {
     Ok(SharesStatus {
         state,
         opened_by,
+        warning: machines.0.iter().find_map(shared_disk_warning),
         obstacle: obstacle.map(ToString::to_string),
         epoch: epoch.map(|epoch| epoch.number),
         holders: holders.collect(),
     })
+}
+
+fn shared_disk_warning(machine: &ShareHoldings) -> Option<String> {
+    let disk = machine.shared_disk.as_ref()?;
+    Some(format!(
+        "the disk {disk} has two shares, so its theft opens the keyring: give each drive, and --unlock-file, a disk of its own"
+    ))
 }
 
 /// Says in health what a stolen drive opens, and what is wrong with this machine's shares.
@@ -256,6 +267,7 @@ impl HealthCheck for SharesCheck {
         } else if is_sealed && progress.is_wanted && !progress.is_complete() {
             found.notes.push(CHANGING.to_owned());
         }
+        found.notes.extend(shared_disk_warning(&files.share_holdings()));
         let failures = files.share_failures().into_iter();
         found.problems.extend(failures.map(|why| {
             format!("{why}. Check the space and the permissions there; the server retries")

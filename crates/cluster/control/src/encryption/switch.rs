@@ -10,10 +10,6 @@ use types::{ErrorKind, UnixMillis};
 use crate::handles::Control;
 use crate::operation::{Operation, OperationError, Progress};
 
-/// The note of health while the switch is off.
-pub(crate) const OFF_NOTE: &str = "Default encryption is off: a new object is encrypted only if its request or its bucket asks \
-                                   for that (see `undercroft encryption`).";
-
 /// Shows whether new objects are encrypted by default.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct GetEncryption;

@@ -32,6 +32,9 @@ use super::report::{
 };
 use crate::space::{DriveTotals, RawSpace, ShardUses, SpaceRecord};
 
+const ENCRYPTION_OFF: &str = "Default encryption is off: a new object is encrypted only if its request or its bucket asks \
+    for that (see `undercroft encryption`).";
+
 /// How long a report waits for drives and metadata.
 pub(crate) const PATIENCE: Duration = Duration::from_millis(700);
 /// How long a report waits for a pass that it has requested. That suffices for a small store.
@@ -437,7 +440,7 @@ impl ServerHealth {
         let engine = self.engine.clone();
         let read = async move { engine.is_encryption_off().await.ok() };
         let is_off = self.is_encryption_off.try_ask(PATIENCE, read).await.value()?;
-        is_off.then(|| crate::encryption::switch::OFF_NOTE.to_owned())
+        is_off.then(|| ENCRYPTION_OFF.to_owned())
     }
 
     async fn space_record(&self) -> SpaceRecord {

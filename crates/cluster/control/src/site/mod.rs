@@ -51,6 +51,14 @@ pub struct ChangeSite {
     pub keep_deleted_secs: Option<u64>,
 }
 
+/// Replaces the secret of the pair at this site. The sites cannot talk until both have it.
+// Not a field of `ChangeSite`: an older server would ignore the field and report success.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ReplaceSiteSecret {
+    /// At least 32 random characters.
+    pub secret: SecretUrl,
+}
+
 /// Exchanges the roles of this primary and its standby, without a loss.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct SwitchOver {

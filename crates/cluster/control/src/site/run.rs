@@ -8,7 +8,7 @@ use types::ErrorKind;
 
 use super::{
     AddSite, ChangeSite, DiscardKept, GetSiteStatus, KeptInfo, KeptList, ListKept, PromoteSite,
-    RecoverKept, RejoinSite, RemoveSite, SiteStatus, SwitchOver,
+    RecoverKept, RejoinSite, RemoveSite, ReplaceSiteSecret, SiteStatus, SwitchOver,
 };
 use crate::handles::Control;
 use crate::operation::{Operation, OperationError, Progress};
@@ -60,6 +60,17 @@ impl Operation for ChangeSite {
     async fn run(self, control: &Control, _: &Progress) -> Result<SiteStatus, SiteError> {
         let keep_deleted = self.keep_deleted_secs.map(Duration::from_secs);
         control.site.change(self.to.map(|url| url.0), keep_deleted).await?;
+        status(control).await
+    }
+}
+
+impl Operation for ReplaceSiteSecret {
+    const NAME: &'static str = "replace_site_secret";
+    type Reply = SiteStatus;
+    type Error = SiteError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<SiteStatus, SiteError> {
+        control.site.replace_secret(&Secret::new(self.secret.0)).await?;
         status(control).await
     }
 }

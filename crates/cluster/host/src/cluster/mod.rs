@@ -50,6 +50,7 @@ pub use crate::detached::on_thread;
 pub use machine_files::{CopyKeeper, metadata_directory};
 pub(crate) use maker::Maker;
 pub use maker::is_unverified;
+pub(crate) use mounts::device_name;
 pub use mounts::{MountEntry, disk_of, mount_of, require_mounted};
 pub use offline::{
     AtRest, SNAPSHOT_LIFE, drive_dirs, metadata_at_rest, metadata_found, metadata_refusal,

@@ -103,7 +103,7 @@ pub fn require_mounted(disk: &dyn Disk, path: &Path) -> io::Result<()> {
 }
 
 /// [`disk_of`] the file system of `path`; `None` where the system does not say.
-pub(super) fn device_name(disk: &dyn Disk, path: &Path) -> Option<String> {
+pub(crate) fn device_name(disk: &dyn Disk, path: &Path) -> Option<String> {
     let device = disk.device(path).ok()??;
     Some(disk_of(disk, mount_of(disk, path).as_ref(), device))
 }

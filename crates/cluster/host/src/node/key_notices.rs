@@ -1,4 +1,4 @@
-//! Tells a machine that its key was replaced, and stops it when it hears that.
+//! Tells a machine that its key was replaced, and stops a machine that gets this notice.
 //!
 //! A machine that starts on an old image shows a key that a lost disk may have too, so its peers neither admit nor call
 //! it. If the image holds a majority of the metadata replicas, it would then serve old data, and never learn that.

@@ -54,6 +54,7 @@ fn shares_view(status: &SharesStatus) -> Value {
     json!({
         "state": status.state,
         "opened_by": status.opened_by,
+        "warning": status.warning,
         "obstacle": status.obstacle,
         "holders": holders,
     })

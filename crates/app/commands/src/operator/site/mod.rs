@@ -9,12 +9,12 @@ use anyhow::{Context as _, ensure};
 use clap::{Args, Subcommand};
 use control::site::{
     AddSite, ChangeSite, DiscardKept, GetSiteStatus, KeptCause, ListKept, PairStatus, PromoteSite,
-    RecoverKept, RejoinSite, RemoveSite, SiteStatus, SwitchOver,
+    RecoverKept, RejoinSite, RemoveSite, ReplaceSiteSecret, SiteStatus, SwitchOver,
 };
 use control::{Operation, SecretUrl};
 
-use super::CallArgs;
 use super::remote_keys::RemoteKey;
+use super::{CallArgs, document};
 use crate::meta::confirmed;
 use crate::output::{self, WithText, printable};
 use crate::values;
@@ -31,6 +31,15 @@ pub enum SiteCommand {
     Status(CallArgs),
     /// Change the other site's address, or the time to keep deletions.
     Set(SetSiteArgs),
+    /// Replace the secret of the pair after a theft.
+    ///
+    /// Run it at both sites with the same file. The standby does not follow in between, and then catches up.
+    Rekey {
+        /// File with a secret from `openssl rand -hex 32`, or - for standard input.
+        file: PathBuf,
+        #[command(flatten)]
+        call: CallArgs,
+    },
     /// Exchange the roles of two living sites, without a loss.
     ///
     /// Run it at the primary. Writes pause until the standby has everything, and the command returns when that site
@@ -156,6 +165,8 @@ impl SiteCommand {
                 to: to.map(SecretUrl),
                 keep_deleted_secs: seconds(keep_deleted),
             }),
+            Self::Rekey { file, call } => call
+                .run(ReplaceSiteSecret { secret: SecretUrl(document::read_as("secret", &file)?) }),
             Self::Switchover(SwitchoverArgs { timeout, asking }) => {
                 let timeout_secs = seconds(timeout).map(|seconds| seconds.max(1));
                 asking.run(SwitchOver { timeout_secs }, text::before_switchover)

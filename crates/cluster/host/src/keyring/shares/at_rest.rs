@@ -6,7 +6,7 @@ use key_shares::{Holder, ShareFile};
 use keys::Keyring;
 use runtime::disk::Disk;
 
-use super::outside::{is_of_file, open_with_file};
+use super::outside::{file_of, open_with_file};
 use super::places::{SHARES, read};
 
 /// The share files in some directories.
@@ -37,7 +37,7 @@ impl FoundShares {
             self.files.iter().flat_map(ShareFile::epochs).flat_map(|it| it.holders.keys());
         let mut outside = self.files.iter().flat_map(ShareFile::outside_shares);
         holders.any(|holder| matches!(holder, Holder::Machine(_)))
-            || outside.any(|it| !is_of_file(it))
+            || outside.any(|it| file_of(it).is_none())
     }
 }
 

@@ -4,7 +4,7 @@
 //! can continue after a crash:
 //!
 //! 1. The leader draws a new epoch, and names it in the record as the *target* (`leader.rs`, `record.rs`).
-//! 2. Each holder fetches the epoch from a peer, and writes its share beside those that it has (`follower.rs`).
+//! 2. Each holder fetches the epoch from a peer, and adds its share to those that it has (`follower.rs`).
 //! 3. Once **every** holder has it, the leader marks the target as *settled*. Only then does a machine erase its older
 //!    shares, and any keyring in plain.
 //!
@@ -108,6 +108,8 @@ pub struct ShareHoldings {
     pub is_sealed: bool,
     /// Set while a drive of it has the keyring in plain.
     pub has_plain: bool,
+    /// A disk that has two shares, because several drives, or a drive and the unlock file, lie on it.
+    pub shared_disk: Option<String>,
 }
 
 impl MachineShares {

@@ -71,13 +71,14 @@ fn read_secret(disk: &dyn Disk, path: &Path) -> anyhow::Result<HolderSecret> {
     HolderSecret::parse(&text).with_context(|| format!("{} is no unlock file", path.display()))
 }
 
-pub(super) fn is_of_file(share: &OutsideShare) -> bool {
-    share.key.starts_with(FILE_PREFIX)
+/// The unlock file that has encrypted `share`; `None` for Vault.
+pub(super) fn file_of(share: &OutsideShare) -> Option<&Path> {
+    share.key.strip_prefix(FILE_PREFIX).map(Path::new)
 }
 
 /// Decrypts `share` with the unlock file that has encrypted it, if that is still there. Blocks.
 pub(super) fn open_with_file(disk: &dyn Disk, share: &OutsideShare) -> Option<HeldShare> {
-    let secret = read_secret(disk, share.key.strip_prefix(FILE_PREFIX)?.as_ref()).ok()?;
+    let secret = read_secret(disk, file_of(share)?).ok()?;
     Some(HeldShare::new(share.epoch, share.holder, &secret.decrypt(&share.ciphertext)?))
 }
 

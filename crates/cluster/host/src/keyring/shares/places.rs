@@ -3,21 +3,23 @@
 //! Each place gets a thread of its own, because a drive may hang. A file counts only after it was read or written since its
 //! drive was opened.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use anyhow::Context as _;
 use futures::future::join_all;
-use key_shares::{FileContent, Holder, KeyBundle, OutsideShare, ShareFile};
+use key_shares::{FileContent, Holder, KeyBundle, OutsideShare, SHARES_NEEDED, ShareFile};
 use keys::{KeyId, Keyring};
 use parking_lot::Mutex;
 use runtime::Runtime;
 use runtime::disk::Disk;
 use types::{DriveId, NodeId};
 
+use super::outside::file_of;
 use super::{MachineShares, ShareHoldings};
+use crate::cluster::device_name;
 use crate::detached::on_thread;
 use crate::home::{KEYRING, MARKER};
 use crate::keyring::copies::{DriveMount, OpenDrive};
@@ -70,6 +72,8 @@ struct PlaceState {
     /// On the monotonic clock.
     damaged_at: Option<Duration>,
     leftovers: Vec<PathBuf>,
+    /// The disk under the directory and under the unlock file, as far as the system says. Each is looked up once.
+    disks: BTreeMap<PathBuf, Option<String>>,
 }
 
 /// What one pass wants in every place.
@@ -147,7 +151,7 @@ impl SharePlaces {
             .set_found(places.iter().filter_map(|place| place.state.lock().file.clone()).collect());
     }
 
-    /// The shares that lie beside `keyring`. Does not block.
+    /// The shares in the files that have `keyring`. Does not block.
     pub(in crate::keyring) fn holdings(
         &self,
         shares: &MachineShares,
@@ -155,6 +159,7 @@ impl SharePlaces {
         drives: Vec<OpenDrive>,
     ) -> ShareHoldings {
         let tested = shares.state.lock().outside_shares.clone();
+        let mut on_disks: BTreeMap<(String, KeyId), BTreeSet<Holder>> = BTreeMap::new();
         let mut holdings = ShareHoldings { is_complete: true, ..ShareHoldings::default() };
         for place in self.places(drives) {
             let state = place.state.lock();
@@ -162,6 +167,17 @@ impl SharePlaces {
             let Some(file) = state.file.as_ref().filter(|file| file.has_keys_of(keyring)) else {
                 continue;
             };
+            if let Some(Some(disk)) = state.disks.get(&place.dir) {
+                let is_here =
+                    |path| state.disks.get(path).is_some_and(|it| it.as_ref() == Some(disk));
+                let outside =
+                    file.outside_shares().filter(|share| file_of(share).is_some_and(is_here));
+                let outside = outside.map(|share| (share.epoch, share.holder));
+                for (epoch, holder) in file.shares().map(|it| (it.epoch, it.holder)).chain(outside)
+                {
+                    on_disks.entry((disk.clone(), epoch)).or_default().insert(holder);
+                }
+            }
             let outside = file.outside_shares().filter(|share| tested.contains(share));
             let outside = outside.map(|share| (share.epoch, share.holder));
             for (epoch, holder) in file.shares().map(|it| (it.epoch, it.holder)).chain(outside) {
@@ -172,6 +188,8 @@ impl SharePlaces {
                 }
             }
         }
+        let shared = on_disks.into_iter().find(|(_, holders)| holders.len() >= SHARES_NEEDED);
+        holdings.shared_disk = shared.map(|((disk, _), _)| disk);
         holdings
     }
 
@@ -251,7 +269,12 @@ impl BusyPlace {
         };
         let failure =
             updated.err().map(|error| format!("{} is not current: {error:#}", path.display()));
+        let mut disks = place.state.lock().disks.clone();
+        for path in pass.outside.iter().filter_map(file_of).chain([&*place.dir]) {
+            disks.entry(path.to_owned()).or_insert_with(|| device_name(&*pass.disk, path));
+        }
         let mut state = place.state.lock();
+        state.disks = disks;
         match (&failure, damage) {
             (Some(failure), _) if state.failure.is_none() => tracing::warn!("{failure}"),
             (None, Some(damage)) => {

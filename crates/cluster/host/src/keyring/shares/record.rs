@@ -87,7 +87,7 @@ impl SharesRecord {
         }
     }
 
-    /// Replaces the record that was read, and returns whether nobody else has done so first.
+    /// Replaces the record that was read, and returns whether it was still current.
     pub(super) async fn commit(&self, records: &Records) -> Result<bool, KvError> {
         let mut batch = Batch::default();
         control::put(&mut batch, KEYRING_SHARES.key(&[])?, self.revision, self)?;

@@ -4,6 +4,7 @@ import base64
 import contextlib
 import datetime
 import hashlib
+import secrets
 import shutil
 import subprocess
 import sys
@@ -399,6 +400,42 @@ def reused_number(pair: Pair) -> None:
     assert successor.s3("GET", "salaries/ada").body == b"secret"
 
 
+def after_a_theft(pair: Pair) -> None:
+    """Both sites get shares, new keys and a new secret. A failover then needs nothing from the lost site."""
+    for site in pair.sites:
+        unlock = site.home / "unlock"
+        unlock.touch(0o600)
+        unlock.write_text(secrets.token_hex(32))
+        site.machines[0].environment["UNDERCROFT_UNLOCK_FILE"] = str(unlock)
+    round = paired(pair)
+    write_some(round.work())
+    for site in (pair.primary, pair.standby):
+        site.ask("key", "rotate", "--all")
+        site.ask("key", "save", pair.folder / f"keyring-{site.name}")
+        eventually(lambda: expect(not (rotations := site.ask("key", "rotations")), rotations))
+        eventually(lambda: expect((shares := site.ask("key", "shares", "status"))["state"] == "on", shares))
+    assert "the secret of the pair" in str(pair.primary.ask("key", "exposed"))
+    round.settle()
+
+    secret = pair.folder / "secret"
+    secret.write_text("short")
+    pair.standby.refuses("site", "rekey", secret, saying="32 random characters")
+    secret.write_text(secrets.token_hex(32) + "\n")
+    pair.standby.ask("site", "rekey", secret)
+    write_some(round.work())
+    eventually(lambda: expect((status := pair.primary.pair())["other"]["error"], status))
+    # As an editor on Windows saves it.
+    secret.write_text(f"\ufeff{secret.read_text().strip()}\r\n")
+    pair.primary.ask("site", "rekey", secret)
+    round.settle()
+
+    pair.primary.kill()
+    pair.standby.kill()
+    pair.standby.start()
+    pair.standby.ask("site", "promote", "--yes")
+    round.verify(pair.standby)
+
+
 STORIES: dict[str, Callable[[Pair], None]] = {
     story.__name__: story
     for story in (
@@ -413,6 +450,7 @@ STORIES: dict[str, Callable[[Pair], None]] = {
         deletions,
         things_that_stay,
         reused_number,
+        after_a_theft,
     )
 }
 

@@ -88,10 +88,14 @@ class Machine:
     def await_banner(self) -> None:
         eventually(lambda: self.endpoint("Admin"))
 
+    def said(self) -> str:
+        """The log of the latest start."""
+        return self.log.read_bytes()[self._log_offset :].decode(errors="replace")
+
     def endpoint(self, face: str) -> str:
         """From the latest banner, because a server that restarts itself gets other ports."""
         has_ended = not self.process or self.process.poll() is not None
-        said = self.log.read_bytes()[self._log_offset :].decode(errors="replace")
+        said = self.said()
         assert not has_ended, f"{self.name} has ended: {said[-1500:]}"
         found = re.findall(rf"{face} endpoint:\s+http://([\d.:]+)\s", said)
         expect(found, f"{self.name} does not serve: {said[-1500:]}")
