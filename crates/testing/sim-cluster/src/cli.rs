@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use clap::{Args, Parser};
 
+use crate::key_plan::SharesChoice;
 use crate::play::{self, Story, TimedCommand};
 use crate::search::SeedSearch;
 
@@ -22,6 +23,9 @@ struct SimulatorFlags {
     /// Play two sites, of which one is the standby or the replication target of the other.
     #[arg(long)]
     pair: bool,
+    /// Which seeds keep the keyring as shares, and change keys.
+    #[arg(long, value_name = "WHEN", value_enum, default_value_t = SharesChoice::Drawn)]
+    shares: SharesChoice,
     /// Seeds to play at once.
     #[arg(long, default_value_t = 1)]
     jobs: usize,
@@ -101,6 +105,7 @@ pub fn main() -> ExitCode {
         None => {
             let search = SeedSearch {
                 story,
+                shares: flags.shares,
                 programs,
                 jobs: flags.jobs,
                 failures_max: flags.stop_after,
@@ -114,7 +119,7 @@ pub fn main() -> ExitCode {
                 (false, false) => play::PrintLevel::Timeline,
                 (_, true) => play::PrintLevel::Logs,
             };
-            let outcome = match play::run(seed, story, programs, flags.at, detail) {
+            let outcome = match play::run(seed, story, flags.shares, programs, flags.at, detail) {
                 Ok(outcome) => outcome,
                 Err(error) => {
                     eprintln!("This machine cannot run the simulator: {error}");

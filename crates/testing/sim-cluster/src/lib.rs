@@ -5,6 +5,8 @@
 //! ends faults that destroy nothing. The `operator` runs the program's commands, and at once takes away whatever they say
 //! may be lost. When the faults have ended, `play` demands health, all acknowledged data, and the return of all space.
 //!
+//! Most seeds keep the keyring as shares, and change keys during the faults (`key_plan`).
+//!
 //! With `--pair`, a seed plays two such sites, of which one holds a copy of the other (`pair`).
 //!
 //! This crate links no code of the product, so its verdict depends only on what clients and operators can see.
@@ -14,6 +16,7 @@
 mod cli;
 mod clients;
 mod http;
+mod key_plan;
 mod ledger;
 mod operator;
 mod pair;

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use sim_linux::{Dice, DiskModel, NameOrder, NetworkLine, SchedulingOdds};
 
+use crate::key_plan::KeyPlan;
+
 /// The format that the previous release writes.
 pub(crate) const FORMER_FORMAT: u32 = 4;
 
@@ -28,6 +30,8 @@ pub(crate) struct ClusterPlan {
     pub(crate) has_small_limits: bool,
     /// Whether the weather lets calls arrive after their process has ended.
     pub(crate) has_late_calls: bool,
+    /// Drawn last, from other dice.
+    pub(crate) keys: KeyPlan,
     pub(crate) cores: usize,
     pub(crate) line: NetworkLine,
     /// Flags that all servers get.
@@ -66,6 +70,7 @@ impl ClusterPlan {
             is_versioned: dice.happens(0.25),
             has_small_limits: dice.happens(0.6),
             has_late_calls: !is_alone && Dice::new(seed ^ LATE_CALLS_SALT).happens(0.15),
+            keys: KeyPlan::default(),
             cores: dice.one_of(&[1, 2, 6]),
             line: NetworkLine { latency, ..NetworkLine::LOCAL },
             settings: draw_settings(dice),
@@ -89,6 +94,7 @@ impl ClusterPlan {
             is_versioned: dice.happens(0.4),
             has_small_limits: dice.happens(0.6),
             has_late_calls: false,
+            keys: KeyPlan::default(),
             cores: dice.one_of(&[1, 2]),
             line: NetworkLine { latency, ..NetworkLine::LOCAL },
             settings: draw_settings(dice),
@@ -142,6 +148,7 @@ impl fmt::Display for ClusterPlan {
             (self.is_versioned, "versions"),
             (self.has_small_limits, "small limits"),
             (self.backup_interval.is_some(), "backups"),
+            (self.keys.uses_shares, self.keys.in_words()),
         ] {
             if holds {
                 write!(out, ", {text}")?;

@@ -14,6 +14,7 @@ use sim_linux::{Dice, World};
 use crate::cli::ProgramFiles;
 use crate::clients::{ClientState, Clients, LARGE_BYTES, Served};
 use crate::http::{Request, Slowness};
+use crate::key_plan::{KeyPlan, SharesChoice};
 use crate::operator::Operator;
 use crate::pair::Pair;
 use crate::plan::ClusterPlan;
@@ -71,6 +72,7 @@ pub(crate) struct RunOutcome {
 pub(crate) fn run(
     seed: u64,
     story: Story,
+    shares: SharesChoice,
     programs: ProgramFiles,
     commands: Vec<TimedCommand>,
     detail: PrintLevel,
@@ -81,7 +83,7 @@ pub(crate) fn run(
         let timeline = Rc::new(Timeline::new(world.clone(), detail));
         let stage =
             Stage { world: world.clone(), timeline: timeline.clone(), programs, findings: sender };
-        let cast = Cast::new(story, stage, seed, dice);
+        let cast = Cast::new(story, shares, stage, seed, dice);
         let sites = cast.sites();
         let finding = futures::select_biased! {
             finding = findings.next() => finding,
@@ -114,13 +116,17 @@ enum Cast {
 }
 
 impl Cast {
-    fn new(story: Story, stage: Stage, seed: u64, dice: Dice) -> Self {
+    fn new(story: Story, shares: SharesChoice, stage: Stage, seed: u64, dice: Dice) -> Self {
+        let key_dice = KeyPlan::dice(seed);
+        let draw_keys = |plan: &ClusterPlan| KeyPlan::draw(shares, &plan.drives, &key_dice);
         match story {
             Story::Cluster => {
                 let name = SiteName { letter: 'm', network: 0 };
-                Self::Cluster(Site::new(stage, name, ClusterPlan::draw(seed, &dice), dice))
+                let mut plan = ClusterPlan::draw(seed, &dice);
+                plan.keys = draw_keys(&plan);
+                Self::Cluster(Site::new(stage, name, plan, dice))
             }
-            Story::Pair => Self::Pair(Box::new(Pair::new(&stage, dice))),
+            Story::Pair => Self::Pair(Box::new(Pair::new(&stage, draw_keys, dice))),
         }
     }
 
@@ -147,8 +153,8 @@ async fn print_status(site: &Site, story: Story) {
     }
     let server = site.running_server();
     let lines = match story {
-        Story::Cluster => ["status", "drive list", "meta status"],
-        Story::Pair => ["site status", "site kept", "replicate list"],
+        Story::Cluster => ["status", "drive list", "meta status", "key shares status"],
+        Story::Pair => ["site status", "site kept", "replicate list", "key shares status"],
     };
     for line in lines {
         print_command(site, &server, line).await;
@@ -179,6 +185,7 @@ async fn play(site: &Rc<Site>) -> Checked {
     let weather = Weather::new(site.clone(), &dice);
     let operator = Operator::new(site, &weather, &clients, dice.split());
     form(site, &clients, &operator).await?;
+    operator.prepare_keys().await?;
 
     let worker_dice = dice.split();
     let story = suffer_and_recover(site, &clients, &weather, &operator, dice);
@@ -205,7 +212,7 @@ async fn suffer_and_recover(
         weather.end();
     };
     let faults = async {
-        futures::join!(winds, storm);
+        futures::join!(winds, storm, weather.ambush());
         Ok(())
     };
     let operations = async {
@@ -218,7 +225,12 @@ async fn suffer_and_recover(
     futures::try_join!(operations, clients.work())?;
     clients.ledger.check()?;
 
+    operator.upgrade_for_shares().await?;
     heal(site, operator).await?;
+    if operator.lose_holders().await? {
+        heal(site, operator).await?;
+    }
+    operator.conclude_keys().await?;
     // The daily scan would otherwise never meet what the faults have left.
     run_worker(site, "lifecycle").await;
     site.sleep(Duration::from_secs(1)).await;

@@ -7,7 +7,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Mutex;
 
+use clap::ValueEnum as _;
+
 use crate::cli::ProgramFiles;
+use crate::key_plan::SharesChoice;
 use crate::play::{RunOutcome, Story};
 use crate::rare_paths::RARE_PATHS;
 
@@ -26,6 +29,7 @@ struct SearchTally {
 
 pub(crate) struct SeedSearch {
     pub(crate) story: Story,
+    pub(crate) shares: SharesChoice,
     pub(crate) programs: ProgramFiles,
     pub(crate) jobs: usize,
     pub(crate) failures_max: usize,
@@ -61,6 +65,8 @@ impl SeedSearch {
     fn flags(&self) -> Vec<String> {
         let mut flags = self.programs.flags();
         flags.extend((self.story == Story::Pair).then(|| "--pair".to_owned()));
+        let shares = self.shares.to_possible_value().filter(|_| self.shares != SharesChoice::Drawn);
+        flags.extend(shares.map(|value| format!("--shares={}", value.get_name())));
         flags
     }
 

@@ -2,17 +2,20 @@
 
 use crate::simulate;
 
+/// A seed from before shares, whose story they would change.
 fn replay(seed: u64) {
-    replay_with(seed, &[]);
+    replay_with(seed, &["--shares=never"]);
 }
 
-/// A seed of two sites.
+/// The same of two sites.
 fn replay_pair(seed: u64) {
-    replay_with(seed, &["--pair".to_owned()]);
+    replay_with(seed, &["--pair", "--shares=never"]);
 }
 
-fn replay_with(seed: u64, flags: &[String]) {
-    let printed = simulate(&[&[format!("--seed={seed}")], flags].concat());
+fn replay_with(seed: u64, flags: &[&str]) {
+    let mut arguments = vec![format!("--seed={seed}")];
+    arguments.extend(flags.iter().map(|flag| (*flag).to_owned()));
+    let printed = simulate(&arguments);
     assert!(printed.contains(&format!("seed {seed} passes")), "{printed}");
 }
 

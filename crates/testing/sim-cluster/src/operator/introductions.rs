@@ -1,15 +1,16 @@
-//! Helps a machine that knows none of the others, as docs/operate/health.md describes.
+//! Helps a machine that knows none of the others, or whose key they have replaced, as docs/operate/health.md describes.
 
 use std::rc::Rc;
 use std::time::Duration;
 
 use super::Operator;
+use crate::Finding;
 use crate::site::Server;
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 impl Operator<'_> {
-    /// Follows the advice in the log of each start that waits for machines that have left. Never returns.
+    /// Follows the advice in the log of each start that cannot reach the others. Never returns.
     pub(crate) async fn watch_stranded_machines<T>(&self) -> T {
         loop {
             self.site.sleep(LOOK_EVERY).await;
@@ -17,7 +18,25 @@ impl Operator<'_> {
                 if server.is_stranded.take() {
                     self.introduce_peer(&server).await;
                 }
+                if let Some(line) = server.asked_admission.take() {
+                    self.admit(&server, &line).await;
+                }
             }
+        }
+    }
+
+    /// Runs the `node accept-key` of `line`. The next start repeats its advice if that fails.
+    async fn admit(&self, server: &Server, line: &str) {
+        let site = self.site;
+        if !server.had_rollback.get() {
+            let evidence = format!("{server} asks for `{line}`");
+            site.report(Finding::new("only a machine from an old image loses its key", evidence));
+        }
+        let running = server.peers(site).into_iter().filter(|peer| peer.is_running());
+        if let Some(peer) = site.keys.dice.pick(running)
+            && self.run(&peer, line).await.is_success
+        {
+            site.timeline.count("the former key of a machine is accepted");
         }
     }
 

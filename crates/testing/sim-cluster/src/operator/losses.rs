@@ -66,6 +66,10 @@ impl Operator<'_> {
         let is_damage_hidden = loss.is_none() && self.rotten_drive().is_some();
         let keys = if is_damage_hidden { Vec::new() } else { self.clients.sample_of_objects() };
         service::check(self.site, self.clients, &keys, demand).await?;
+        if let Some(loss) = &loss {
+            self.check_shut_out(loss).await?;
+            self.try_cold_start_after_loss().await?;
+        }
         Ok(loss)
     }
 
@@ -228,7 +232,10 @@ impl Operator<'_> {
                 site.timeline.count("a ban is lifted");
                 server.put_into_service(site);
             }
-            PermittedLoss::Banned(server) => self.replace_machine(&server).await?,
+            PermittedLoss::Banned(server) => {
+                self.replace_machine(&server).await?;
+                self.renew_join_secret().await;
+            }
             PermittedLoss::RottenDrive(drive) => {
                 self.rotten.take();
                 self.replace_drive(&drive).await?;

@@ -2,10 +2,13 @@
 
 mod growth;
 mod introductions;
+mod keyring;
+mod locks;
 mod losses;
 mod replacements;
 mod restores;
 mod snapshots;
+mod thefts;
 mod upgrades;
 
 use std::cell::{Cell, RefCell};
@@ -60,6 +63,9 @@ pub(crate) struct Operator<'a> {
     removed: RefCell<Vec<Rc<Drive>>>,
     machine_removed_at: Cell<Option<Duration>>,
     is_finalized: Cell<bool>,
+    /// Set once `key rewrite` may have begun.
+    has_rewritten: Cell<bool>,
+    stolen: RefCell<Vec<thefts::StolenMachine>>,
 }
 
 impl<'a> Operator<'a> {
@@ -80,6 +86,8 @@ impl<'a> Operator<'a> {
             removed: RefCell::default(),
             machine_removed_at: Cell::default(),
             is_finalized,
+            has_rewritten: Cell::new(false),
+            stolen: RefCell::default(),
         }
     }
 
@@ -99,6 +107,7 @@ impl<'a> Operator<'a> {
         jobs.extend(vec![OperatorJob::TryLoss; 1 + jobs.len() / 2]);
         let spanning_chance = dice.one_of(&[0.2, 0.8]);
         while !self.weather.has_ended() {
+            self.tend_keys().await?;
             self.dice.replace(dice.split());
             match dice.one_of(&jobs) {
                 _ if !self.is_finalized.get() && self.dice.happens(0.6) => self.upgrade().await?,
@@ -148,6 +157,7 @@ impl<'a> Operator<'a> {
     /// Does what the problems in a report of health ask for.
     pub(crate) async fn follow_advice(&self, health: &Value) -> Checked {
         self.site.restart_after_failed_writes(health).await;
+        self.site.follow_key_advice(health).await;
         if has_problem(health, "Add a drive to keep the parity") {
             self.add_drive().await?;
         }

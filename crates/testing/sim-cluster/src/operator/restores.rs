@@ -55,9 +55,12 @@ impl Operator<'_> {
     }
 
     /// Gives up the backup if the disk that is destroyed now may have held its last shards. Health does not count the
-    /// blobs that were encoded again since, as docs/reference/health.md says.
+    /// blobs that were encoded again or rewritten since, as docs/reference/health.md says.
     pub(super) fn note_destruction(&self) {
-        self.backup.borrow_mut().take_if(|backup| backup.reencodings != self.reencodings());
+        let is_exposed = |backup: &mut SavedBackup| {
+            backup.reencodings != self.reencodings() || self.has_rewritten.get()
+        };
+        self.backup.borrow_mut().take_if(is_exposed);
     }
 
     fn reencodings(&self) -> u64 {
@@ -79,7 +82,16 @@ impl Operator<'_> {
         let first =
             self.dice.pick(servers.iter().filter(|it| !it.is_gateway)).expect("one has drives");
         site.world.write_file(first.machine, FILE, &backup.bytes);
-        let restored = self.run(first, &format!("meta restore {FILE} --yes")).await;
+        let line = format!("meta restore {FILE} --yes");
+        let mut restored = self.run(first, &line).await;
+        // The drives of one machine may have only one share.
+        if !restored.is_success
+            && restored.errors.contains("--keyring")
+            && let Some(keyring) = site.bring_keyring(first)
+        {
+            site.timeline.count("a restore needs the saved keyring");
+            restored = self.run(first, &format!("{line} --keyring {keyring}")).await;
+        }
         if !restored.is_success {
             return Err(Finding::new("a backup can be restored", restored.errors));
         }
@@ -105,7 +117,7 @@ impl Operator<'_> {
         })
         .await?;
         self.take_snapshots().await;
-        Ok(())
+        self.try_stolen_machines().await
     }
 
     /// Repeats `recover`. Returns early with the id of a machine that it waits for, and that no longer exists.

@@ -93,6 +93,7 @@ impl Operator<'_> {
             site.sleep(restarted_at.saturating_sub(site.world.now())).await;
         }
         site.had_rollback.set(true);
+        server.had_rollback.set(true);
         self.note_destruction();
         restore();
         // The image names the machines that have left since.

@@ -73,6 +73,11 @@ impl Pair {
         server.end_outage(site, outage);
         let has_started = async || match side.ask("/health").await["status"].as_str() {
             Some("healthy" | "degraded" | "unhealthy") => Ok(()),
+            // The drive has held its own share, and that of the unlock file.
+            Some("locked") => {
+                site.unlock_by_hand(&server).await?;
+                Err("it was locked".to_owned())
+            }
             _ => Err(server.refusal().unwrap_or_default()),
         };
         self.within("a server starts on replaced drives", super::AUDIT_TIME, has_started).await
@@ -80,6 +85,7 @@ impl Pair {
 
     pub(super) async fn save(&self, side: &Side) -> Checked<SavedFiles> {
         let keyring = self.saved_by(side, "key save").await?;
+        side.site.keys.keep_copy(&keyring);
         if self.relation == Relation::TargetWithBackups {
             let target = &self.sides[1].site;
             let has_backup = async || self.clients.has_objects(target, BACKUP_BUCKET).await;

@@ -6,6 +6,7 @@
 
 mod clients;
 mod disasters;
+mod keyring;
 mod line;
 mod replication;
 mod standby;
@@ -21,6 +22,7 @@ use sim_linux::Dice;
 
 use self::clients::PairClients;
 use self::line::SiteLine;
+use crate::key_plan::KeyPlan;
 use crate::plan::ClusterPlan;
 use crate::site::{Server, Site, SiteName, Stage, StopKind};
 use crate::weather::Weather;
@@ -115,7 +117,9 @@ impl Side {
     /// Follows the advice of health, once the faults that cause it have ended.
     async fn restart_if_advised(&self) {
         if self.weather.is_calm() {
-            self.site.restart_after_failed_writes(&self.ask("/health").await).await;
+            let health = self.ask("/health").await;
+            self.site.restart_after_failed_writes(&health).await;
+            self.site.follow_key_advice(&health).await;
         }
     }
 }
@@ -125,12 +129,17 @@ fn tunnel_to(site: SiteName) -> SocketAddrV4 {
 }
 
 impl Pair {
-    pub(crate) fn new(stage: &Stage, dice: Dice) -> Self {
+    pub(crate) fn new(
+        stage: &Stage,
+        draw_keys: impl Fn(&ClusterPlan) -> KeyPlan,
+        dice: Dice,
+    ) -> Self {
         let names = [SiteName { letter: 'a', network: 1 }, SiteName { letter: 'b', network: 2 }];
         let relations = [Relation::Target, Relation::TargetWithBackups];
         let relation = if dice.happens(0.65) { Relation::Standby } else { dice.one_of(&relations) };
         let sides = names.map(|name| {
             let mut plan = ClusterPlan::draw_site(&dice);
+            plan.keys = draw_keys(&plan);
             plan.settings.push("--allow-outbound=127.0.0.1".to_owned());
             if relation == Relation::TargetWithBackups && name == names[0] {
                 plan.settings.extend([
@@ -159,7 +168,7 @@ impl Pair {
                 site.world.timeout(site.plan.stormy_time, self.line.ended()).await;
                 weather.end();
             };
-            futures::join!(wind, storm);
+            futures::join!(wind, storm, weather.ambush());
             weather.resume_workers().await;
         });
         let faults = async {
@@ -168,9 +177,12 @@ impl Pair {
         };
         let jobs = async {
             match self.relation {
-                Relation::Standby => self.operate_standby().await,
-                Relation::Target | Relation::TargetWithBackups => self.operate_replication().await,
+                Relation::Standby => self.operate_standby().await?,
+                Relation::Target | Relation::TargetWithBackups => {
+                    self.operate_replication().await?
+                }
             }
+            self.conclude_keys().await
         };
         let story = async { futures::try_join!(faults, jobs).map(drop) };
         select(story.boxed_local(), self.clients.work().boxed_local()).await.factor_first().0

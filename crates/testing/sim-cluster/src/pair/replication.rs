@@ -60,6 +60,7 @@ impl Pair {
             self.sleep(self.dice.up_to(Duration::from_secs(15))).await;
             // The former release has the faults that these disasters reveal.
             self.upgrade(source).await?;
+            self.tend_keys().await?;
             operator.survive(self.dice.one_of(&disasters)).await?;
         }
         self.line.end();

@@ -64,6 +64,7 @@ impl Pair {
             if self.dice.happens(0.5) {
                 self.upgrade(&self.sides[self.dice.index(2)]).await?;
             }
+            self.tend_keys().await?;
             operator.carry_out(self.dice.one_of(&JOBS)).await?;
         }
         self.line.end();

@@ -1,7 +1,9 @@
 //! The hardware, and the service manager that keeps `serve` running on it.
 
 mod drive;
+mod keys;
 mod restarts;
+mod safe;
 mod server;
 
 use std::cell::{Cell, RefCell};
@@ -13,7 +15,8 @@ use futures::channel::mpsc::UnboundedSender;
 use sim_linux::{Dice, MachineId, World};
 
 pub(crate) use drive::Drive;
-pub(crate) use restarts::has_problem;
+pub(crate) use keys::{SHARES_FILE, SharesOutcome, SiteKeys, UNLOCK_FILE};
+pub(crate) use restarts::{has_note, has_problem};
 pub(crate) use server::{CommandOutput, Outage, Server, StopKind};
 
 use crate::Finding;
@@ -46,6 +49,7 @@ pub(crate) struct Site {
     pub(crate) name: SiteName,
     pub(crate) dice: Dice,
     pub(crate) plan: ClusterPlan,
+    pub(crate) keys: SiteKeys,
     pub(crate) timeline: Rc<Timeline>,
     /// The machine of the clients, which no fault reaches.
     pub(crate) office: MachineId,
@@ -69,6 +73,7 @@ impl Site {
             world,
             name,
             dice,
+            keys: SiteKeys::new(&plan.keys),
             plan,
             timeline,
             office,

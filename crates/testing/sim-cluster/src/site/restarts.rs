@@ -16,6 +16,12 @@ pub(crate) fn has_problem(health: &Value, words: &str) -> bool {
     problems(health).any(|text| text.contains(words))
 }
 
+/// Whether a note in a report of health has these words.
+pub(crate) fn has_note(health: &Value, words: &str) -> bool {
+    let notes = health["notes"].as_array().into_iter().flatten();
+    notes.filter_map(Value::as_str).any(|text| text.contains(words))
+}
+
 impl Site {
     pub(crate) async fn restart(self: &Rc<Self>, server: &Rc<Server>) {
         let outage = server.stop(self, StopKind::Terminate);
@@ -26,6 +32,13 @@ impl Site {
     pub(crate) async fn restart_all(self: &Rc<Self>) {
         self.timeline.step("all machines restart");
         join_all(self.servers().iter().map(|server| self.restart(server))).await;
+    }
+
+    /// Makes a change of the settings take effect.
+    pub(crate) async fn restart_in_turn(self: &Rc<Self>) {
+        for server in self.servers() {
+            self.restart(&server).await;
+        }
     }
 
     /// A drive or a single metadata store that has failed a write takes none until its server restarts.

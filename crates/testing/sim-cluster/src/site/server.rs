@@ -10,7 +10,7 @@ use futures::channel::oneshot;
 use serde_json::Value;
 use sim_linux::{DiskId, DiskImage, GuestCommand, MachineId, ProcessExit, ProcessId};
 
-use super::{Drive, Site, SiteName};
+use super::{Drive, Site, SiteName, UNLOCK_FILE};
 use crate::Finding;
 use crate::http::{ACCESS_KEY, Request, Response, SECRET_KEY};
 use crate::plan::FORMER_FORMAT;
@@ -53,6 +53,14 @@ pub(crate) struct Server {
     pub(crate) is_stranded: Cell<bool>,
     /// Whether its last start has said that it waits for the metadata, and has not got it since.
     pub(crate) is_waiting: Cell<bool>,
+    /// The `node accept-key` that its last start has asked for.
+    pub(crate) asked_admission: RefCell<Option<String>>,
+    /// Whether one of its disks has returned to a snapshot.
+    pub(crate) had_rollback: Cell<bool>,
+    /// Set when a start opens the keyring from shares.
+    pub(crate) has_unlocked: Cell<bool>,
+    /// How often the operator has replaced its `--join-secret`.
+    join_secrets: Cell<u32>,
     /// Senders that are dropped when the server logs `cluster open`.
     start_watchers: RefCell<Vec<oneshot::Sender<()>>>,
     /// The value of `--peer`.
@@ -94,6 +102,10 @@ fn address(site: SiteName, index: usize) -> Ipv4Addr {
     Ipv4Addr::new(10, site.network, 0, index as u8 + 1)
 }
 
+fn unlock_secret(site: SiteName, index: usize) -> String {
+    format!("a-secret-that-unlocks-only-the-simulated-machine-{}", address(site, index))
+}
+
 impl Site {
     /// A machine with `drives` empty disks, which is not in service yet.
     pub(crate) fn add_server(&self, drives: usize, runs_former_release: bool) -> Rc<Server> {
@@ -106,6 +118,7 @@ impl Site {
         for directory in ["/backups/", "/run/", "/tmp/"] {
             world.write_file(machine, directory, b"");
         }
+        world.write_file(machine, UNLOCK_FILE, unlock_secret(self.name, index).as_bytes());
         let installation = world.copy(root);
         for other in self.servers.borrow().iter() {
             world.set_line(machine, other.machine, self.plan.line);
@@ -122,6 +135,10 @@ impl Site {
             refusal: RefCell::default(),
             is_stranded: Cell::new(false),
             is_waiting: Cell::new(false),
+            asked_admission: RefCell::default(),
+            had_rollback: Cell::new(false),
+            has_unlocked: Cell::new(false),
+            join_secrets: Cell::new(0),
             start_watchers: RefCell::default(),
             introduced_peer: RefCell::default(),
             node_id: RefCell::default(),
@@ -174,6 +191,22 @@ impl Server {
 
     pub(crate) fn drives(&self) -> Vec<Rc<Drive>> {
         self.drives.borrow().clone()
+    }
+
+    /// The directories in which it may keep metadata and keys.
+    pub(crate) fn meta_dirs(&self) -> Vec<String> {
+        let on_drives = self.drives().into_iter().map(|drive| format!("{drive}/meta"));
+        on_drives.chain([META.to_owned()]).collect()
+    }
+
+    pub(crate) fn install_unlock_file(&self, site: &Site) {
+        let secret = unlock_secret(self.site, self.index);
+        site.world.write_file(self.machine, UNLOCK_FILE, secret.as_bytes());
+    }
+
+    /// Takes effect at its next start.
+    pub(crate) fn renew_join_secret(&self) {
+        self.join_secrets.update(|count| count + 1);
     }
 
     /// Mounts an empty disk, and adds it to `--data`.
@@ -256,6 +289,9 @@ impl Server {
             arguments
                 .extend(["--backup-on-drives".to_owned(), format!("--backup-every={interval}")]);
         }
+        if site.keys.has_unlock_file.get() && !self.is_gateway && !self.runs_former_program(site) {
+            arguments.push(format!("--unlock-file={UNLOCK_FILE}"));
+        }
         // The manual says to give the flag once: a later start refuses it.
         let is_empty = |drive: &Rc<Drive>| {
             let identity = site.world.read_file(self.machine, &format!("{drive}/drive.json"));
@@ -279,7 +315,7 @@ impl Server {
         if founders.contains(&self.index) && site.plan.transport.is_some() {
             let urls: Vec<String> = founders.filter_map(|index| node_url(site, index)).collect();
             arguments.push(format!("--join={}", urls.join(",")));
-            arguments.push(format!("--join-secret={JOIN_SECRET}"));
+            arguments.push(format!("--join-secret={JOIN_SECRET}-{}", self.join_secrets.get()));
         }
         arguments
     }
@@ -374,8 +410,11 @@ impl Server {
     }
 
     async fn supervise(self: Rc<Self>, site: Rc<Site>, process: ProcessId) {
-        let (exit, last_line) =
-            self.follow(&site, process, |line| site.timeline.logged(&self, line)).await;
+        let read = |line: &str| {
+            site.timeline.logged(&self, line);
+            site.keys.follow_log(&self, line);
+        };
+        let (exit, last_line) = self.follow(&site, process, read).await;
         if self.process.get() != Some(process) {
             return;
         }
@@ -403,6 +442,11 @@ impl Server {
         } else if line.contains("start it with --peer") {
             self.is_waiting.set(true);
             self.is_stranded.set(!self.names_a_peer(site, line));
+        } else if line.contains("the keyring is unlocked") {
+            self.has_unlocked.set(true);
+        } else if let Some((_, rest)) = line.split_once("`undercroft node accept-key ") {
+            let command = rest.split_once('`').map(|(words, _)| format!("node accept-key {words}"));
+            self.asked_admission.replace(command);
         }
     }
 

@@ -1,5 +1,6 @@
 //! The faults that destroy nothing, and so may strike in any number and at any time.
 
+mod ambushes;
 mod late_calls;
 
 use std::cell::{Cell, RefCell};
@@ -108,21 +109,31 @@ impl Weather {
                 continue;
             };
             let fault = Rc::new(fault);
-            // From here on a trial waits for this fault.
-            self.active.borrow_mut().push(fault.clone());
-            self.changed_at.set(site.world.now());
+            self.register(&fault);
             rush().await;
             if let ActiveFault::Stopped(servers, StopKind::PowerCut) = &*fault {
                 site.world.timeout(SECOND / 10, self.next_sync(servers)).await;
             }
-            site.timeline.step(format_args!("begins: {fault}"));
-            let outages = self.begin(&fault).await;
-            self.wait(fault.draw_duration(&dice)).await;
-            site.timeline.step(format_args!("ends: {fault}"));
-            self.active.borrow_mut().retain(|other| !Rc::ptr_eq(other, &fault));
-            self.changed_at.set(site.world.now());
-            self.undo(&fault, outages).await;
+            self.play_out(&fault, fault.draw_duration(&dice)).await;
         }
+    }
+
+    /// From here on a trial waits for `fault`.
+    fn register(&self, fault: &Rc<ActiveFault>) {
+        self.active.borrow_mut().push(fault.clone());
+        self.changed_at.set(self.site.world.now());
+    }
+
+    /// Begins and ends a registered fault.
+    async fn play_out(&self, fault: &Rc<ActiveFault>, duration: Duration) {
+        let site = &self.site;
+        site.timeline.step(format_args!("begins: {fault}"));
+        let outages = self.begin(fault).await;
+        self.wait(duration).await;
+        site.timeline.step(format_args!("ends: {fault}"));
+        self.active.borrow_mut().retain(|other| !Rc::ptr_eq(other, fault));
+        self.changed_at.set(site.world.now());
+        self.undo(fault, outages).await;
     }
 
     /// Returns within a sync of one of `servers`, where a power cut can tear a write.
