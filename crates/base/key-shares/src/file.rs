@@ -31,7 +31,7 @@ struct KeptEpoch {
     share: HeldShare,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     outside: Option<OutsideShare>,
-    /// The file's key, wrapped by the unlock key. Absent if the writer had only the share of this epoch.
+    /// The file's key, wrapped by the unlock key. Absent if this epoch does not open the file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     file_key: Option<String>,
 }
@@ -61,6 +61,9 @@ pub struct FileContent<'a> {
     pub outside: &'a [OutsideShare],
     /// Whether shares of other epochs stay. Other holders may need them until the newest epoch has reached all.
     pub keeps_other_shares: bool,
+    /// Epochs with a lower number do not open this file, because a thief may know them. Their shares stay, for the file of a
+    /// holder that is away.
+    pub opened_from: u64,
 }
 
 /// A file that cannot be used. The message never quotes it.
@@ -119,6 +122,9 @@ impl FileContent<'_> {
     ) -> Vec<KeptEpoch> {
         let former = former.filter(|former| former.cluster == self.cluster);
         let former = former.map_or(&[][..], |former| &former.epochs);
+        let numbers = self.bundle.epochs.iter().map(|secrets| secrets.epoch().number);
+        // A holder that has not fetched that epoch yet must still be able to open its file.
+        let opened_from = numbers.filter(|number| *number == self.opened_from).max().unwrap_or(0);
         let mut epochs = Vec::new();
         for secrets in &self.bundle.epochs {
             let epoch = secrets.epoch().clone();
@@ -128,7 +134,7 @@ impl FileContent<'_> {
             // An outside holder that does not answer now must not lose its share by that.
             let known = former.iter().filter_map(|kept| kept.outside.as_ref());
             let outside = self.outside.iter().chain(known).find(|it| it.epoch == epoch.id).cloned();
-            let file_key = secrets.unlock_key().map(&wrap);
+            let file_key = secrets.unlock_key().filter(|_| epoch.number >= opened_from).map(&wrap);
             epochs.push(KeptEpoch { epoch, share, outside, file_key });
         }
         let is_known = |id| self.bundle.epochs.iter().any(|secrets| secrets.epoch().id == id);

@@ -39,6 +39,7 @@ impl Bed {
             holders,
             outside: &[],
             keeps_other_shares,
+            opened_from: 0,
         }
     }
 
@@ -154,6 +155,19 @@ fn a_writer_keeps_the_share_of_an_epoch_that_it_could_not_open() {
     assert!(!settled.is_in(Some(&written)));
     let written = settled.seal(Some(&written), &bed.entropy).expect("a holder");
     assert!(!bed.opens(&[&written, &absent]));
+}
+
+#[test]
+fn a_retired_epoch_opens_only_the_file_of_the_holder_that_was_away() {
+    let mut bed = Bed::new(4);
+    let [away, stolen] = [bed.file(3), bed.file(4)];
+    bed.begin_epoch(&drives(3));
+    let holders = [drive(1)];
+    let content = FileContent { opened_from: 2, ..bed.content(&holders, true) };
+    let newer = content.seal(None, &bed.entropy).expect("a holder");
+    let stolen_shares: Vec<_> = stolen.shares().cloned().collect();
+    assert!(open(std::slice::from_ref(&newer), &stolen_shares).bundles.is_empty());
+    assert_eq!(open(&[newer, away], &[]).bundles.len(), 1);
 }
 
 #[test]

@@ -304,6 +304,7 @@ impl Unlock {
         // A machine that still has the keyring in plain keeps it current until it has its share.
         let is_new_here = (record.is_sealed || is_restored) && gathered.plain.is_empty();
         let is_sealed = (was_sealed || is_new_here) && self.shares.custody() != KeyCustody::OwnFile;
+        self.shares.retire_epochs(record);
         let epochs = bundles.into_iter().flat_map(|bundle| bundle.epochs).collect();
         self.shares
             .unlock(KeyBundle { keyring, epochs }, is_sealed.then(|| sealer.control_key().clone()));

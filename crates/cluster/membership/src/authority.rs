@@ -14,7 +14,7 @@ use types::{ClusterId, ErrorKind, UnixMillis};
 use zeroize::Zeroizing;
 
 use crate::records::{self, Records};
-use crate::version;
+use crate::{tokens, version};
 
 const KIND: ControlKind = control::AUTHORITY;
 
@@ -153,7 +153,7 @@ pub async fn rotated(records: &Records) -> Result<Option<RotatedAuthority>, KvEr
     Ok(found.and_then(|(stored, _)| stored.rotated))
 }
 
-/// Replaces the authority. Join tokens name the authority, so this voids them all.
+/// Replaces the authority, and revokes the unused join tokens.
 ///
 /// # Errors
 /// [`AuthorityError`].
@@ -190,6 +190,8 @@ pub async fn rotate_past(
             return Ok(Some(newer));
         }
         let sealer = keychain.sealer().await?.ok_or(AuthorityError::Sealed)?;
+        // The holder of a token could put the next fingerprint into it. First, so that no crash leaves one.
+        tokens::revoke_unused(records).await?;
         let next = Authority::from_pem(&cluster.to_string(), &former.open(&at, keychain)?)?;
         let next = next.successor()?;
         let fingerprint = next.fingerprint()?;

@@ -44,9 +44,9 @@ const BANNED: VarInt = VarInt::from_u32(1);
 const NOT_SERVED: VarInt = VarInt::from_u32(2);
 const CLOSING: VarInt = VarInt::from_u32(3);
 const OUTDATED: VarInt = VarInt::from_u32(4);
-const UNKNOWN_KEY: VarInt = VarInt::from_u32(5);
 /// Why either side closes a connection on which nothing arrives.
 const SILENT: VarInt = VarInt::from_u32(5);
+const UNKNOWN_KEY: VarInt = VarInt::from_u32(6);
 
 /// The way to one node over QUIC.
 pub(crate) struct QuicLink {

@@ -12,7 +12,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use parking_lot::Mutex;
 use runtime::Clock;
@@ -26,6 +26,9 @@ use crate::fingerprint::Fingerprint;
 use crate::identity::{Validity, node_of};
 use crate::link::Refusal;
 use crate::succession::lineage;
+
+/// An open connection survives this many checks after its key was replaced, so that a member finishes its transfers.
+const GRACE_CHECKS: u32 = 5;
 
 /// The other members of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -243,6 +246,8 @@ pub(crate) struct Caller {
     certificate: PeerCertificate,
     roster: Arc<Roster>,
     had_recorded_key: AtomicBool,
+    /// The checks in a row at which that key no longer counted.
+    failed_checks: AtomicU32,
     has_good_dates: AtomicBool,
 }
 
@@ -253,6 +258,7 @@ impl Caller {
             certificate: roster.examine(chain)?,
             roster,
             had_recorded_key: AtomicBool::new(false),
+            failed_checks: AtomicU32::new(0),
             has_good_dates: AtomicBool::new(false),
         })
     }
@@ -261,12 +267,22 @@ impl Caller {
         self.certificate.node
     }
 
-    /// A connection outlives the dates of its certificate. It also outlives its key, so that a member finishes its
-    /// transfers, but it takes no further call then.
+    /// A connection outlives the dates of its certificate. It outlives its key only by [`GRACE_CHECKS`], and takes no further
+    /// call then: a thief of the key may have opened it.
     pub(crate) fn check(&self, occasion: Occasion) -> Result<(), Refusal> {
-        if occasion == Occasion::NewCall || !self.had_recorded_key.load(Ordering::Relaxed) {
-            let key = self.roster.judge_key(&self.certificate).map_err(|_| Refusal::UnknownKey)?;
-            self.had_recorded_key.fetch_or(key == Accepted::Finally, Ordering::Relaxed);
+        match self.roster.judge_key(&self.certificate) {
+            Ok(key) => {
+                self.had_recorded_key.fetch_or(key == Accepted::Finally, Ordering::Relaxed);
+                self.failed_checks.store(0, Ordering::Relaxed);
+            }
+            Err(_) => {
+                let has_grace = occasion == Occasion::OpenConnection
+                    && self.had_recorded_key.load(Ordering::Relaxed)
+                    && self.failed_checks.fetch_add(1, Ordering::Relaxed) < GRACE_CHECKS;
+                if !has_grace {
+                    return Err(Refusal::UnknownKey);
+                }
+            }
         }
         if !self.has_good_dates.load(Ordering::Relaxed) {
             let dates =

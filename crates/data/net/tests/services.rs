@@ -400,6 +400,22 @@ async fn a_replaced_key_ends_no_call_and_begins_none(transport: Transport) {
     assert_eq!(ask(&*link, "").await, Err(LinkError::Refused(Refusal::UnknownKey)));
     slow.go_on.notify_one();
     assert_eq!(transfer.receive().await, Ok(Some("done".into())));
+
+    // A thief of the key may have opened a call, and wait.
+    pair.node.set_members(recorded(&member, KeyRule::Exclusive));
+    let mut lingering = begin(&*link, "").await.expect("begun");
+    slow.begun.notified().await;
+    pair.node.set_members(recorded(&successor, KeyRule::Exclusive));
+    let passing = async {
+        loop {
+            time.advance(Duration::from_secs(2));
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::select! {
+        ended = lingering.receive() => assert!(ended.is_err(), "{ended:?}"),
+        () = passing => {}
+    }
 }
 
 async fn a_server_with_another_key_gets_only_a_notice(transport: Transport) {

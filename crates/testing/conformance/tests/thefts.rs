@@ -11,6 +11,12 @@ fn a_stolen_machine_opens_nothing_and_cannot_return() {
 }
 
 #[test]
+fn absent_machines_keep_no_access_open_for_a_thief() {
+    soak::needs!(Python);
+    play("absent_machines");
+}
+
+#[test]
 fn a_restore_brings_back_no_banned_machine_and_no_retired_share() {
     soak::needs!(Python);
     play("restore_after_ban");

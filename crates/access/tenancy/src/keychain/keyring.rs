@@ -276,8 +276,10 @@ impl Sealer {
     }
 
     /// When the keys of the last rotation after a theft came into use. The thief knows no secret that was made since.
+    /// `None` while a further one is announced.
     pub fn unexposed_since(&self) -> Option<UnixMillis> {
-        self.known.last_theft.as_ref().map(|theft| theft.since_ms)
+        let last = self.known.last_theft.as_ref().filter(|_| self.known.next_kind.is_routine());
+        last.map(|theft| theft.since_ms)
     }
 
     /// The generation of a new key that this seals.

@@ -66,7 +66,7 @@ impl StolenArgs {
         let authority = replace_keys(&call, file.clone()).with_context(|| {
             format!(
                 "machine {id} is banned, but new data still gets keys that its thief may know. Mend this, and run the \
-                 command again"
+                 command again on one of the other machines"
             )
         })?;
         match call.ask(&CountNodeLoss { id }) {
@@ -84,7 +84,7 @@ impl StolenArgs {
 
 /// Rotates the keyring, saves it as `file`, and replaces the authority under the new keys.
 fn replace_keys(call: &CallArgs, file: PathBuf) -> anyhow::Result<AuthorityStatus> {
-    // The new keys must not be sealed for the stolen machine's share.
+    // Afterwards the stolen share opens no file with the new keys. If a holder is away, the new keys matter more.
     await_shares(call)?;
     output::progress("Replacing the keyring.");
     call.ask(&Rotate { tenant: None, all_tenants: false, keyring: false, all: true })?;
@@ -137,10 +137,11 @@ impl Render for TheftReport {
             "{} has the new keyring. Keep it private, and off this machine.",
             self.saved_keyring.display()
         )?;
-        if self.shares.state == SharesState::Changing {
+        if self.shares.state != SharesState::On && self.shares.epoch.is_some() {
             writeln!(
                 out,
-                "The stolen share counts until all holders have new ones: see `undercroft key shares status`."
+                "The stolen share counts until all holders have new ones: see `undercroft key shares status`. If you lose \
+                 a further drive before that, run this command again."
             )?;
         }
         if self.shares.opened_by != SmallestTheft::TwoMachines {
@@ -164,9 +165,18 @@ impl Render for ExposedSecrets {
         if self.new_keys_at_ms.is_none() {
             writeln!(
                 out,
-                "Run `undercroft key rotate --all` first, or a thief can read their replacements too."
+                "Wait until the keys of `undercroft key rotate --all` are in use, or a thief can read their replacements too."
             )?;
         }
+        write_list(
+            "First, those with which a thief can join again and get the new keys",
+            &self.controlling,
+            out,
+        )?;
+        writeln!(
+            out,
+            "If the thief could reach the cluster until then, check `undercroft node list`, and replace the keys again."
+        )?;
         if !self.access_keys.is_empty() {
             writeln!(
                 out,
@@ -174,17 +184,18 @@ impl Render for ExposedSecrets {
             )?;
             self.access_keys.render(out)?;
         }
-        let lists = [
-            ("Credentials for other systems", &self.targets),
-            (
-                "Secrets in the stolen machine's files and settings, where it had them",
-                &self.of_the_machine,
-            ),
-        ];
-        for (heading, lines) in lists.into_iter().filter(|(_, lines)| !lines.is_empty()) {
-            writeln!(out, "\n{heading}:")?;
-            lines.iter().try_for_each(|line| writeln!(out, "  * {}", printable(line)))?;
-        }
-        Ok(())
+        write_list("Credentials for other systems", &self.targets, out)?;
+        write_list(
+            "Other secrets of the stolen machine, where it had them",
+            &self.of_the_machine,
+            out,
+        )
     }
+}
+
+fn write_list(heading: &str, lines: &[String], out: &mut String) -> fmt::Result {
+    if !lines.is_empty() {
+        writeln!(out, "\n{heading}:")?;
+    }
+    lines.iter().try_for_each(|line| writeln!(out, "  * {}", printable(line)))
 }

@@ -115,6 +115,7 @@ fn check(
     let layout = metadata.as_ref().ok().and_then(|at_rest| at_rest.layout.clone());
     let found = found.with(disk, mode, layout.as_ref())?;
     let drives = found.drives.iter().map(|place| &*place.path);
+    tables::check_shares(drives.clone(), document);
     let keyrings = tables::keyrings(keyring, drives)?;
     if found.drives.is_empty() && metadata.is_err() {
         return metadata.map(|_| ()).context("no drive was found either");

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, bail, ensure};
 use bucket_keys::KeyFault;
 use events::QueueFault;
-use host::keyring::{self, SHARES};
+use host::keyring::{self, FoundShares, SHARES};
 use host::places::META_INSIDE;
 use keys::{Keyring, sealing_key};
 use kv::{Cursor, KeyRange, KvError, Reader, control};
@@ -45,6 +45,29 @@ pub(super) fn keyrings<'a>(
     match keyring::read(named).context("the keyring cannot be used")? {
         Some(keyring) => Ok(vec![keyring]),
         None => bail!("there is no keyring at {}", named.display()),
+    }
+}
+
+/// Names the share files on these drives that cannot be used.
+pub(super) fn check_shares<'a>(drives: impl Iterator<Item = &'a Path>, document: &mut Document) {
+    let dirs: Vec<_> = drives.map(|drive| drive.join(META_INSIDE)).collect();
+    for fault in FoundShares::read(&RealDisk, &dirs).faults {
+        let (severity, rank) = severity(Severity::Damaged);
+        document.problems.push(Problem {
+            kind: "share_unusable".into(),
+            severity,
+            drive: None,
+            path: None,
+            object: None,
+            version: None,
+            table: None,
+            blob: None,
+            margin: None,
+            lost: Vec::new(),
+            message: format!("{fault}."),
+            remedy: "Start the server, which replaces it. If it stays locked, run `undercroft key unlock FILE`.".to_owned(),
+            rank,
+        });
     }
 }
 

@@ -105,6 +105,10 @@ impl Operation for GetRewrite {
     type Error = RewriteError;
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        let sealer = control.keyring.keychain.sealer().await?;
+        if sealer.is_some_and(|sealer| sealer.unexposed_since().is_none()) {
+            return Ok(status(None));
+        }
         let generation = control.keyring.keychain.key_generation().get();
         // The rewrite after an earlier theft says nothing about the last one.
         let is_current =

@@ -1,10 +1,12 @@
 //! Operations on the shares of the keyring, and their part in health.
 
+use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use host::keyring::{HolderShortage, KeyringRotation, ShareHoldings, SharesError, SharesProgress};
-use key_shares::Holder;
+use key_shares::{Holder, SHARES_NEEDED};
 use membership::nodes::KeyCustody;
 use parking_lot::Mutex;
 use schemars::JsonSchema;
@@ -46,7 +48,7 @@ pub struct SharesStatus {
     pub state: SharesState,
     /// The smallest theft that opens the keyring, if each drive is a disk of its own.
     pub opened_by: SmallestTheft,
-    /// Set if one disk has two shares, and so opens the keyring. It says which.
+    /// Set if a smaller theft may open it, such as that of a disk with two shares. It says what to do.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
     /// Why shares cannot begin now.
@@ -69,7 +71,7 @@ pub enum SharesState {
     Waiting,
     /// New shares are on their way to the holders, or the former ones are being erased.
     Changing,
-    /// All holders have their shares, and no others are needed.
+    /// All holders have received their shares, and no others are needed.
     On,
 }
 
@@ -182,30 +184,65 @@ async fn status(control: &Control) -> Result<SharesStatus, SharesError> {
     let has_older = machines.0.iter().any(|machine| !machine.epochs.keys().all(is_only_target));
     let is_sealed_somewhere = machines.0.iter().any(|machine| machine.is_sealed);
     let is_beginning = !record.is_sealed || has_plain;
-    let obstacle = obstacle.as_ref().filter(|_| is_beginning && !progress.is_complete());
+    let is_blocked = is_beginning || plan.holders.len() < SHARES_NEEDED;
+    let obstacle = obstacle.as_ref().filter(|_| is_blocked && !progress.is_complete());
     let state = match is_wanted {
         false if has_older || is_sealed_somewhere => SharesState::Changing,
         false => SharesState::Off,
         true if obstacle.is_some() => SharesState::Waiting,
+        true if progress.awaits_erasure() => SharesState::Changing,
         true if progress.is_complete() && !has_older && !has_plain => SharesState::On,
         true => SharesState::Changing,
     };
-    let is_by_machines =
-        epoch.is_some_and(|it| it.holders.keys().all(|it| matches!(it, Holder::Machine(_))));
+    // Also in the former epochs, which count until they are erased.
+    let held =
+        machines.0.iter().flat_map(|machine| machine.epochs.values()).flat_map(BTreeMap::keys);
+    let mut all_holders = held.chain(epoch.into_iter().flat_map(|epoch| epoch.holders.keys()));
+    let is_by_machines = epoch.is_some() && all_holders.all(|it| matches!(it, Holder::Machine(_)));
     let opened_by = match plan.shortage {
         Some(HolderShortage::OwnFiles) => SmallestTheft::KeyringFile,
-        _ if is_beginning => SmallestTheft::OneDrive,
+        _ if is_beginning || progress.unerased().next().is_some() => SmallestTheft::OneDrive,
         _ if is_by_machines && !plan.has_own_files => SmallestTheft::TwoMachines,
         _ => SmallestTheft::OneMachine,
     };
+    let warning = unerased_warning(&progress)
+        .or_else(|| exposed_key_warning(&progress))
+        .or_else(|| machines.0.iter().find_map(|it| it.leftover.as_deref()).map(leftover_warning))
+        .or_else(|| machines.0.iter().find_map(shared_disk_warning));
     Ok(SharesStatus {
         state,
         opened_by,
-        warning: machines.0.iter().find_map(shared_disk_warning),
+        warning,
         obstacle: obstacle.map(ToString::to_string),
         epoch: epoch.map(|epoch| epoch.number),
         holders: holders.collect(),
     })
+}
+
+fn unerased_warning(progress: &SharesProgress) -> Option<String> {
+    let places: Vec<_> = progress.unerased().map(Holder::to_string).collect();
+    (!places.is_empty()).then(|| {
+        format!(
+            "the keyring may still lie in plain on {}. Each erases it when it is online; if one is gone, run \
+             `undercroft key rotate --all`",
+            places.join(", ")
+        )
+    })
+}
+
+fn leftover_warning(path: &Path) -> String {
+    format!(
+        "{} may hold keys in plain, which a stolen drive would reveal: move it off the drive, or delete it",
+        path.display()
+    )
+}
+
+fn exposed_key_warning(progress: &SharesProgress) -> Option<String> {
+    let id = progress.with_exposed_keys.first()?;
+    Some(format!(
+        "a removed drive has the key of machine {id}, with which its finder gets the keyring. That machine replaces its key \
+         when it runs; if it is gone, remove it, and after a theft run `undercroft node stolen {id} --save FILE`"
+    ))
 }
 
 fn shared_disk_warning(machine: &ShareHoldings) -> Option<String> {
@@ -250,6 +287,8 @@ impl HealthCheck for SharesCheck {
         found
             .gauges
             .push(("undercroft_keyring_in_plain", u64::from(!is_sealed && !files.is_own())));
+        found.notes.extend(exposed_key_warning(&progress));
+        found.notes.extend(unerased_warning(&progress));
         if files.shares().custody() == KeyCustody::OwnFile {
             return Some(found);
         }
@@ -280,9 +319,7 @@ impl HealthCheck for SharesCheck {
         found.notes.extend(files.replaced_shares().iter().map(|file| {
             format!("the share in {} was damaged, and was replaced from the others", file.display())
         }));
-        found.notes.extend(files.leftovers().iter().map(|path| {
-            format!("{} may hold keys in plain, which a stolen drive would reveal: move it off the drive, or delete it", path.display())
-        }));
+        found.notes.extend(files.leftovers().iter().map(|path| leftover_warning(path)));
         Some(found)
     }
 }

@@ -340,7 +340,8 @@ pub(super) fn notice(made_at: UnixMillis, now: UnixMillis) -> String {
     format!(
         "This backup was made on {} ({}). The restore undoes every later change.\n\
          Access keys, users, policies and join tokens that you revoked since then become valid again, and disabled KMS \
-         keys are enabled: revoke them again before you let clients in, and check `undercroft node list` for machines that you removed.",
+         keys are enabled: revoke them again before you let clients in, and check `undercroft node list` for machines that you removed.\n\
+         The keyring of that time comes into use again: after a later theft, repeat `undercroft key rotate --all`.",
         date.as_deref().unwrap_or("an invalid date"),
         age.as_deref().unwrap_or("ahead of this machine's clock")
     )

@@ -22,6 +22,8 @@ use crate::topology::layout::{self, LayoutChangeError};
 
 const BAN_BEFORE_FINALIZE: &str = "Until `undercroft upgrade finalize`, a thief of this machine can pose as another one. \
     If it was stolen, finalize and run `undercroft node stolen`.";
+const BAN_OF_ITSELF: &str = "This machine has banned itself, so it must not make the next certificate authority: run \
+    `undercroft ca rotate` on another one.";
 const SECRET_RETIRED: &str = "The --join-secret admits no machine now, because the banned one has it too: give all \
     machines a new one, or lift the ban.";
 
@@ -248,6 +250,8 @@ impl Operation for BanNode {
         let mut notes = Vec::new();
         if version::used(&*control.kv).await? < version::WITH_NODE_KEYS {
             notes.push(BAN_BEFORE_FINALIZE);
+        } else if control.membership()?.node.id() == Some(self.id) {
+            notes.push(BAN_OF_ITSELF);
         } else {
             let rotated = authority::rotate_after_ban(control, self.id, progress).await;
             rotated.map_err(NodesError::Authority)?;

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bucket_keys::BucketKeys;
-use key_shares::Holder;
+use key_shares::{Holder, SHARES_NEEDED};
 use keys::Keyring;
 use membership::nodes::KeyCustody;
 use placement::Layout;
@@ -149,7 +149,21 @@ impl KeyringFiles {
                 layout.drives.iter().any(|it| it.node == id)
             }
         };
-        let is_stored = !self.share_holdings().epochs.is_empty() || self.drive_ids().is_empty();
+        let epochs = self.share_holdings().epochs;
+        let stays = |copies: &CopyHolders| {
+            copies.is_off_the_drives || copies.drives.iter().any(|id| layout.drive(*id).is_some())
+        };
+        // The operator may pull the disk at once, and two such disks would open the keyring. So it loses its share as soon
+        // as the staying drives have the machine's share, or two of their own.
+        let is_spared = |holders: &BTreeMap<Holder, CopyHolders>| {
+            let staying: Vec<_> = holders.iter().filter(|(_, copies)| stays(copies)).collect();
+            staying.len() >= SHARES_NEEDED
+                || staying.iter().any(|(it, _)| matches!(it, Holder::Machine(_)))
+        };
+        if self.shares.is_sealed() && !epochs.is_empty() && epochs.values().all(is_spared) {
+            return true;
+        }
+        let is_stored = !epochs.is_empty() || self.drive_ids().is_empty();
         is_stored && self.shares.has_settled_with(is_member)
     }
 

@@ -27,10 +27,11 @@ struct KeyService {
 #[async_trait::async_trait]
 impl Answer for KeyService {
     async fn answer(&self, peer: NodeId, mut call: Box<dyn Call>) {
+        let Some(caller) = self.node.upgrade().map(|node| node.admitted(peer)) else { return };
         let Ok(Some(request)) = call.receive().await else { return };
         let Ok(request) = serde_json::from_slice::<KeyRequest>(&request) else { return };
         let Some(node) = self.node.upgrade() else { return };
-        let Some(member) = node.confirmed_member(&self.records, peer).await else {
+        let Some(member) = node.confirmed_member(&self.records, caller).await else {
             return tracing::warn!(node = %peer, "a caller that the records do not confirm gets no keys");
         };
         let mut reply = self.shares.reply_to(request);

@@ -19,6 +19,14 @@ pub(crate) struct FollowedMembers {
     pub(super) trust: RememberedTrust,
 }
 
+/// A caller, with the key by which the listener has admitted its call.
+#[derive(Clone, Copy)]
+pub(super) struct AdmittedCaller {
+    id: NodeId,
+    /// `None` while keys do not bind.
+    key: Option<Fingerprint>,
+}
+
 impl Node {
     /// The identity that it shows, once it has one.
     pub fn identity(&self) -> Option<Identity> {
@@ -39,7 +47,11 @@ impl Node {
     /// What its record must say of its secrets.
     pub(super) fn own_keys(&self) -> NodeKeys {
         let key = self.identity.lock().as_ref().map(Identity::key);
-        NodeKeys { key, ..self.key_settings.get().cloned().unwrap_or_default() }
+        let disks = self.facts().as_ref().map(|facts| facts.key_disks.clone()).unwrap_or_default();
+        // Release 0.4 would drop them from the record again and again.
+        let disks = disks.into_iter().filter(|_| self.directory.are_keys_binding());
+        let drives = disks.map(|disk| disk.drive).collect();
+        NodeKeys { key, drives, ..self.key_settings.get().cloned().unwrap_or_default() }
     }
 
     /// Whether a ban has retired this machine's `--join-secret`, at its last look at the records.
@@ -92,8 +104,19 @@ impl Node {
         let secret = self.own_keys().join_secret;
         let is_retired = secret.is_some_and(|tag| nodes::is_secret_retired(&nodes, &tag));
         self.has_retired_secret.store(is_retired, std::sync::atomic::Ordering::Relaxed);
-        let trust = if are_keys_binding { RememberedTrust::of(&nodes) } else { Default::default() };
+        // A backup from before the upgrade must not make a machine forget them.
+        let trust = if are_keys_binding || !remembered.is_empty() {
+            RememberedTrust::of(&nodes)
+        } else {
+            Default::default()
+        };
         Ok(FollowedMembers { nodes, shut_out, certificate_ends, trust })
+    }
+
+    /// Call this before awaiting the request: a thief could hold that back until the stolen key has been replaced.
+    pub(super) fn admitted(&self, id: NodeId) -> AdmittedCaller {
+        let key = self.directory.key_of(id).filter(|_| self.directory.are_keys_binding());
+        AdmittedCaller { id, key }
     }
 
     /// The record of a caller that may have secrets: a current read shows that it is a member, and that the listener has
@@ -101,14 +124,12 @@ impl Node {
     pub(super) async fn confirmed_member(
         &self,
         records: &Records,
-        peer: NodeId,
+        caller: AdmittedCaller,
     ) -> Option<Recorded> {
-        // Before the read, so that a key which is replaced during it counts as another.
-        let admitted_by: Option<Fingerprint> = self.directory.key_of(peer);
-        let are_keys_binding = self.directory.are_keys_binding();
-        let (used, recorded) = tokio::join!(version::used(records.kv()), nodes::get(records, peer));
+        let (used, recorded) =
+            tokio::join!(version::used(records.kv()), nodes::get(records, caller.id));
         let recorded = self.remembered_trust().applied_to(recorded.ok()?);
-        let has_key = are_keys_binding && admitted_by == recorded.keys.key;
+        let has_key = self.directory.are_keys_binding() && caller.key == recorded.keys.key;
         let needs_key = used.ok()? >= version::WITH_NODE_KEYS;
         (recorded.state.is_trusted() && (has_key || !needs_key)).then_some(recorded)
     }

@@ -309,7 +309,11 @@ impl Node {
         }
         let join_tag = join_secret.as_ref().map(JoinSecret::tag);
         let custody = teller.keyring.shares().custody();
-        self.key_settings.get_or_init(|| NodeKeys { key: None, join_secret: join_tag, custody });
+        self.key_settings.get_or_init(|| NodeKeys {
+            join_secret: join_tag,
+            custody,
+            ..NodeKeys::default()
+        });
         let known = self.record(records, id).await.context("this node cannot be recorded")?;
         self.read_forming(records.kv()).await?;
         self.note_metadata_read();

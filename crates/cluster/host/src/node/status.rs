@@ -24,6 +24,7 @@ use types::{DriveId, NodeId, UnixMillis};
 use super::Node;
 use super::connectivity::Connectivity;
 use super::directory::Directory;
+use super::members::AdmittedCaller;
 use super::peer_knowledge::FollowedRecords;
 use super::upkeep_lease::UpkeepLease;
 use super::worker_status::WorkerStatus;
@@ -301,9 +302,9 @@ impl StatusServer {
         }
     }
 
-    async fn trusts(&self, peer: NodeId) -> bool {
-        let Some(node) = self.node.upgrade() else { return false };
-        node.confirmed_member(&self.records, peer).await.is_some()
+    async fn trusts(&self, caller: Option<AdmittedCaller>) -> bool {
+        let Some((node, caller)) = self.node.upgrade().zip(caller) else { return false };
+        node.confirmed_member(&self.records, caller).await.is_some()
     }
 
     /// Declines until the worker `rebalance` has started here, and while an operator has paused it.
@@ -319,13 +320,14 @@ impl StatusServer {
 #[async_trait::async_trait]
 impl Answer for StatusServer {
     async fn answer(&self, peer: NodeId, mut call: Box<dyn Call>) {
+        let caller = self.node.upgrade().map(|node| node.admitted(peer));
         let Ok(Some(question)) = call.receive().await else { return };
         let question: Question = serde_json::from_slice(&question).unwrap_or_default();
         let text = match question {
             Question { moves: Some(orders), .. } => {
                 serde_json::to_vec(&self.move_shards(&orders).await)
             }
-            Question { metadata_move: Some(step), .. } => match self.trusts(peer).await {
+            Question { metadata_move: Some(step), .. } => match self.trusts(caller).await {
                 true => serde_json::to_vec(&self.mover.step(step).await),
                 false => return,
             },
@@ -334,7 +336,7 @@ impl Answer for StatusServer {
                 serde_json::to_vec(&TraceAnswer { trace: Some(self.requests.read(read)) })
             }
             Question { keyring: true, .. } => {
-                let is_known = self.trusts(peer).await;
+                let is_known = self.trusts(caller).await;
                 let keyring = self.keyring.keychain().keyring().filter(|_| is_known);
                 let keyring = keyring.map(|keyring| keyring.to_text().to_string());
                 serde_json::to_vec(&KeyringText { keyring })

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use kv::{Batch, KvError, control};
 use net::Fingerprint;
 use serde::{Deserialize, Serialize};
-use types::NodeId;
+use types::{DriveId, NodeId};
 
 use super::{Node, NodeFacts, NodeState, Role, key, list};
 use crate::records::Records;
@@ -21,6 +21,9 @@ pub struct NodeKeys {
     /// The fingerprint of the public key in its certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<Fingerprint>,
+    /// The drives that have the private key. If one has left the layout, the node has not replaced its key yet.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub drives: BTreeSet<DriveId>,
     /// The [tag](crate::secret::JoinSecret::tag) of its `--join-secret`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub join_secret: Option<String>,

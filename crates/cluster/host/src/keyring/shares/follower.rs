@@ -57,7 +57,8 @@ impl KeyringRotation {
         if !own.is_empty() && !self.fetch_epoch(target).await {
             return;
         }
-        if self.test_outside_holder().await || !was_known {
+        let has_retired = shares.retire_epochs(record);
+        if self.test_outside_holder().await || !was_known || has_retired {
             self.files.spread().await;
         }
         let holdings = self.files.share_holdings();

@@ -17,6 +17,7 @@ const HOLDERS_MIN: usize = SHARES_NEEDED + 1;
 pub(super) struct MachineFacts {
     pub(super) drives: BTreeSet<DriveId>,
     pub(super) custody: KeyCustody,
+    pub(super) is_disabled: bool,
 }
 
 /// The holders that a cluster should have now.
@@ -28,6 +29,8 @@ pub struct HolderPlan {
     pub shortage: Option<HolderShortage>,
     /// Set when some machine has the keyring in the file of `--keyring`, and no share.
     pub has_own_files: bool,
+    /// The holders on machines that an operator has disabled.
+    pub(super) disabled: BTreeSet<Holder>,
     /// A digest of the holders, and of all else whose change needs a new epoch.
     pub(super) basis: String,
 }
@@ -73,7 +76,12 @@ impl HolderPlan {
         };
         let names: Vec<_> = holders.iter().map(Holder::to_string).collect();
         let basis = sha256(format!("{}; {history}", names.join(", ")).as_bytes());
-        Self { holders, shortage, has_own_files, basis }
+        let mut disabled = BTreeSet::new();
+        for (id, machine) in machines.iter().filter(|(_, machine)| machine.is_disabled) {
+            disabled.extend([Holder::Machine(*id), Holder::Outside(*id)]);
+            disabled.extend(machine.drives.iter().copied().map(Holder::Drive));
+        }
+        Self { holders, shortage, has_own_files, disabled, basis }
     }
 }
 
@@ -87,7 +95,7 @@ mod tests {
     fn plan(machines: &[(u64, KeyCustody)]) -> HolderPlan {
         let facts = (1..).zip(machines).map(|(node, (drives, custody))| {
             let drives = (0..*drives).map(|number| DriveId::new(node * 1000 + number)).collect();
-            (NodeId::new(node), MachineFacts { drives, custody: *custody })
+            (NodeId::new(node), MachineFacts { drives, custody: *custody, is_disabled: false })
         });
         HolderPlan::new(facts.collect(), "")
     }

@@ -6,15 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use key_shares::{Epoch, EpochSecrets, Holder, SHARES_NEEDED};
+use keys::KeyId;
 use kv::KvError;
-use membership::nodes::{self, KeyCustody, NodeState};
+use membership::nodes::{self, KeyCustody, Node, NodeState};
 use membership::version::{self, WITH_NODE_KEYS};
-use placement::DriveRole;
+use placement::{DriveRole, Layout};
 use runtime::{Progress, Worker};
-use types::{ErrorKind, NodeId};
+use types::{DriveId, ErrorKind, NodeId};
 
 use super::holders::MachineFacts;
-use super::record::TargetEpoch;
+use super::record::{TargetEpoch, UnerasedPlaces};
 use super::{HolderPlan, HolderShortage, SavedCopy, ShareHoldings, SharesRecord};
 use crate::keyring::KeyringRotation;
 use crate::records::{RecordError, read_layout};
@@ -82,6 +83,18 @@ pub struct SharesProgress {
     pub plan: HolderPlan,
     /// Why they could not begin now.
     pub obstacle: Option<SharesError>,
+    /// The members that have not replaced their key since a drive with it has left.
+    pub with_exposed_keys: Vec<NodeId>,
+    /// The drives and machines that have the keyring in plain while there are no shares.
+    places: BTreeSet<Holder>,
+    key_in_use: Option<KeyId>,
+}
+
+/// What the records say of the machines and drives.
+struct ClusterFacts {
+    layout: Layout,
+    nodes: Vec<Node>,
+    key_in_use: Option<KeyId>,
 }
 
 impl SharesProgress {
@@ -89,6 +102,17 @@ impl SharesProgress {
     pub fn current_epoch(&self) -> Option<&Epoch> {
         let target = self.record.target.as_ref()?;
         (target.basis == self.plan.basis).then_some(&target.epoch)
+    }
+
+    /// The places that may still have the keyring in plain although shares hold it.
+    pub fn unerased(&self) -> impl Iterator<Item = &Holder> {
+        let unerased = self.record.unerased.iter().filter(|it| it.key == self.key_in_use);
+        unerased.flat_map(|it| &it.places)
+    }
+
+    /// Whether one of those still belongs to the cluster, and so erases it when it returns.
+    pub fn awaits_erasure(&self) -> bool {
+        self.unerased().any(|place| self.places.contains(place))
     }
 
     /// Whether the holders have the shares of the plan, and need no older ones.
@@ -162,12 +186,25 @@ impl KeyringRotation {
         let (record, began_with) =
             tokio::try_join!(SharesRecord::read(kv), version::began_with(kv))?;
         let is_default = began_with >= Some(WITH_NODE_KEYS) && !record.is_stored();
-        let plan = self.holder_plan().await?;
+        let facts = ClusterFacts {
+            layout: read_layout(kv).await?.map_or_else(Layout::empty, |(layout, _)| layout),
+            nodes: nodes::list(&self.records).await?,
+            key_in_use: self.keychain.needed_keys().await?.first().copied(),
+        };
+        let plan = self.holder_plan(&facts);
         let obstacle = match self.check_beginning(&plan).await {
             Err(error) if error.is_failure() => return Err(error),
             checked => checked.err(),
         };
-        Ok(SharesProgress { is_wanted: record.is_on || is_default, record, plan, obstacle })
+        Ok(SharesProgress {
+            is_wanted: record.is_on || is_default,
+            record,
+            plan,
+            obstacle,
+            with_exposed_keys: facts.with_exposed_keys(),
+            places: facts.places(),
+            key_in_use: facts.key_in_use,
+        })
     }
 
     /// Asks for shares. The worker `key-shares` then makes them.
@@ -229,15 +266,12 @@ impl KeyringRotation {
         if let Some(epoch) = progress.current_epoch()
             && self.has_epoch(epoch).await
         {
-            if !record.is_settled && self.may_settle(&progress, epoch).await {
-                let mut settled = record.clone();
-                settled.is_settled = true;
-                settled.is_sealed = true;
-                if settled.commit(&self.records).await? {
-                    tracing::info!(epoch = epoch.number, "all holders have their new shares");
-                }
+            if !record.is_settled {
+                self.settle(&progress, epoch).await?;
+            } else if progress.awaits_erasure() {
+                self.record_erasures(&progress).await?;
             }
-            return Ok(record.is_settled);
+            return Ok(record.is_settled && !progress.awaits_erasure());
         }
         // Once the keyring is sealed, a small cluster keeps its shares: only an operator may put it back in plain.
         let is_beginning = !record.is_sealed || self.files.share_holdings().has_plain;
@@ -262,10 +296,50 @@ impl KeyringRotation {
         self.fetch_epoch(epoch).await
     }
 
-    /// The first epoch erases the keyring in plain, so the saved copy must still be current then.
-    async fn may_settle(&self, progress: &SharesProgress, epoch: &Epoch) -> bool {
-        let may_seal = progress.record.is_sealed || progress.obstacle.is_none();
-        may_seal && self.all_holdings().await.lacking(epoch).is_empty()
+    /// Records how far `epoch` has spread.
+    async fn settle(&self, progress: &SharesProgress, epoch: &Epoch) -> Result<(), KvError> {
+        let mut record = progress.record.clone();
+        // The first epoch erases the keyring in plain, so the saved copy must still be current then.
+        if !record.is_sealed && progress.obstacle.is_some() {
+            return Ok(());
+        }
+        let lacking = self.all_holdings().await.lacking(epoch);
+        let is_enough = epoch.holders.len() - lacking.len() >= SHARES_NEEDED;
+        if lacking.is_empty() {
+            if !record.is_sealed {
+                record.unerased = Some(UnerasedPlaces {
+                    places: progress.places.clone(),
+                    key: progress.key_in_use,
+                });
+            }
+            record.is_settled = true;
+            record.is_sealed = true;
+            if record.commit(&self.records).await? {
+                tracing::info!(epoch = epoch.number, "all holders have their new shares");
+            }
+        } else if is_enough
+            && lacking.is_subset(&progress.plan.disabled)
+            && record.opened_from < epoch.number
+        {
+            // A rotation goes on without disabled machines, and its keys must not lie under an epoch that a thief knows.
+            record.opened_from = epoch.number;
+            record.commit(&self.records).await?;
+        }
+        Ok(())
+    }
+
+    /// Silence is no erasure: a drive or a machine may be away.
+    async fn record_erasures(&self, progress: &SharesProgress) -> Result<(), KvError> {
+        let machines = self.all_holdings().await.0;
+        let mut record = progress.record.clone();
+        if let Some(unerased) = &mut record.unerased {
+            unerased.places.retain(|place| machines.iter().all(|it| !it.erased.contains(place)));
+        }
+        record.unerased.take_if(|unerased| unerased.places.is_empty());
+        if record != progress.record {
+            record.commit(&self.records).await?;
+        }
+        Ok(())
     }
 
     async fn begin_epoch(&self, progress: &SharesProgress) -> anyhow::Result<()> {
@@ -301,23 +375,23 @@ impl KeyringRotation {
         }
     }
 
-    async fn holder_plan(&self) -> Result<HolderPlan, SharesError> {
-        let layout = read_layout(&*self.kv).await?;
-        let nodes = nodes::list(&self.records).await?;
+    fn holder_plan(&self, facts: &ClusterFacts) -> HolderPlan {
+        let ClusterFacts { layout, nodes, key_in_use } = facts;
         let mut machines: BTreeMap<NodeId, MachineFacts> = BTreeMap::new();
-        let drives = layout.iter().flat_map(|(layout, _)| &layout.drives);
-        for drive in drives.filter(|drive| drive.state != DriveRole::Out) {
-            let custody = match nodes.iter().find(|node| node.id == drive.node) {
+        for drive in layout.drives.iter().filter(|drive| drive.state != DriveRole::Out) {
+            let node = nodes.iter().find(|node| node.id == drive.node);
+            let is_disabled = node.is_some_and(|node| node.state == NodeState::Disabled);
+            let custody = match node {
                 Some(node) if node.state.is_trusted() => node.keys.custody,
                 None if nodes.is_empty() => self.files.shares().custody(),
                 Some(_) | None => continue,
             };
-            let new = || MachineFacts { drives: BTreeSet::new(), custody };
+            let new = || MachineFacts { drives: BTreeSet::new(), custody, is_disabled };
             machines.entry(drive.node).or_insert_with(new).drives.insert(drive.id);
         }
         // A machine replaces its key when a disk has left it. A server without peers has no key, but knows its disks.
         let mut history = String::new();
-        for node in &nodes {
+        for node in nodes {
             let is_holder =
                 machines.get(&node.id).is_some_and(|it| it.custody != KeyCustody::OwnFile);
             if let Some(key) = node.keys.key.filter(|_| is_holder) {
@@ -331,9 +405,32 @@ impl KeyringRotation {
             let _ = write!(history, "disk {drive} {made_at}, ");
         }
         // A thief who has had the former keyring in memory has had the epoch, too.
-        if let Some(key) = self.keychain.needed_keys().await?.first() {
+        if let Some(key) = key_in_use {
             let _ = write!(history, "keyring {key}");
         }
-        Ok(HolderPlan::new(machines, &history))
+        HolderPlan::new(machines, &history)
+    }
+}
+
+impl ClusterFacts {
+    fn with_exposed_keys(&self) -> Vec<NodeId> {
+        let has_left = |id: &DriveId| self.layout.drive(*id).is_none();
+        let members = self.nodes.iter().filter(|node| node.state.is_trusted());
+        members.filter(|node| node.keys.drives.iter().any(has_left)).map(|node| node.id).collect()
+    }
+
+    /// A machine with `--keyring` has no copy on its drives, and an ephemeral gateway has none at all.
+    fn places(&self) -> BTreeSet<Holder> {
+        let has_copy = |node: &&Node| {
+            node.state.is_trusted()
+                && node.keys.custody != KeyCustody::OwnFile
+                && !node.facts.is_ephemeral
+        };
+        let machines: BTreeSet<NodeId> =
+            self.nodes.iter().filter(has_copy).map(|node| node.id).collect();
+        let drives = self.layout.drives.iter().filter(|drive| drive.state != DriveRole::Out);
+        let drives = drives.filter(|drive| self.nodes.is_empty() || machines.contains(&drive.node));
+        let drives = drives.map(|drive| Holder::Drive(drive.id));
+        drives.chain(machines.iter().copied().map(Holder::Machine)).collect()
     }
 }

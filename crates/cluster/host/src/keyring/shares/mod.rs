@@ -8,7 +8,9 @@
 //! 3. Once **every** holder has it, the leader marks the target as *settled*. Only then does a machine erase its older
 //!    shares, and any keyring in plain.
 //!
-//! So any two holders always have an epoch in common, also if one of them was off all the time. The secrets of an epoch
+//! So any two holders always have an epoch in common, also if one of them was off all the time. Once only disabled
+//! machines lack the target, the others keep their older shares for those, but seal the keyring under the target alone.
+//! The secrets of an epoch
 //! are never in a record: a thief who has an old keyring must learn nothing from a later replica.
 //!
 //! `places.rs` writes the files, `outside.rs` has the unlock file, and `at_rest.rs` serves commands on a stopped machine.
@@ -24,7 +26,8 @@ mod record;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use bucket_keys::KeyService;
@@ -74,6 +77,8 @@ struct ShareState {
     outside_fault: Option<String>,
     /// Set when this machine writes no secret in plain.
     is_sealed: bool,
+    /// See [`SharesRecord::opened_from`].
+    opened_from: u64,
     /// Set when `epochs` has nothing but a target that has reached all holders.
     is_settled: bool,
 }
@@ -108,6 +113,10 @@ pub struct ShareHoldings {
     pub is_sealed: bool,
     /// Set while a drive of it has the keyring in plain.
     pub has_plain: bool,
+    /// Its drives, and the machine itself, as far as this process has seen them without the keyring in plain.
+    pub erased: BTreeSet<Holder>,
+    /// A file or directory on its drives that may hold keys in plain, and that the server must not erase.
+    pub leftover: Option<PathBuf>,
     /// A disk that has two shares, because several drives, or a drive and the unlock file, lie on it.
     pub shared_disk: Option<String>,
 }
@@ -198,6 +207,12 @@ impl MachineShares {
         state.is_sealed = sealing_key.is_some();
         state.sealing_key = sealing_key;
         state.learn(bundle.epochs);
+    }
+
+    /// Takes note of the epochs that `record` has retired, and returns whether that is news.
+    pub(crate) fn retire_epochs(&self, record: &SharesRecord) -> bool {
+        std::mem::replace(&mut self.state.lock().opened_from, record.opened_from)
+            != record.opened_from
     }
 
     pub(super) fn keyring(&self) -> Option<Arc<Keyring>> {

@@ -71,6 +71,8 @@ struct PlaceState {
     failure: Option<String>,
     /// On the monotonic clock.
     damaged_at: Option<Duration>,
+    /// Set when that visit has left none of the server's own keyring files.
+    is_erased: bool,
     leftovers: Vec<PathBuf>,
     /// The disk under the directory and under the unlock file, as far as the system says. Each is looked up once.
     disks: BTreeMap<PathBuf, Option<String>>,
@@ -82,6 +84,7 @@ struct Pass {
     bundle: KeyBundle,
     outside: Vec<OutsideShare>,
     is_settled: bool,
+    opened_from: u64,
     erases_plain: bool,
     disk: Arc<dyn Disk>,
     runtime: Runtime,
@@ -127,6 +130,7 @@ impl SharePlaces {
                 bundle: state.bundle(keyring),
                 outside: state.outside_shares.clone(),
                 is_settled: state.is_settled,
+                opened_from: state.opened_from,
                 erases_plain: state.is_sealed && state.is_settled,
                 disk: self.disk.clone(),
                 runtime: self.runtime.clone(),
@@ -161,9 +165,16 @@ impl SharePlaces {
         let tested = shares.state.lock().outside_shares.clone();
         let mut on_disks: BTreeMap<(String, KeyId), BTreeSet<Holder>> = BTreeMap::new();
         let mut holdings = ShareHoldings { is_complete: true, ..ShareHoldings::default() };
+        holdings.erased.extend(shares.is_sealed().then_some(Holder::Machine(self.node)));
         for place in self.places(drives) {
             let state = place.state.lock();
             holdings.is_complete &= state.is_current || place.drive.is_none();
+            holdings.leftover = holdings.leftover.or_else(|| state.leftovers.first().cloned());
+            match &place.drive {
+                Some((id, _)) if state.is_erased => _ = holdings.erased.insert(Holder::Drive(*id)),
+                None if !state.is_erased => _ = holdings.erased.remove(&Holder::Machine(self.node)),
+                Some(_) | None => {}
+            }
             let Some(file) = state.file.as_ref().filter(|file| file.has_keys_of(keyring)) else {
                 continue;
             };
@@ -286,6 +297,8 @@ impl BusyPlace {
         state.file = file.filter(|file| file.cluster == pass.cluster);
         state.is_current = failure.is_none();
         state.failure = failure;
+        let is_own = |path: &PathBuf| [KEYRING, COPY].iter().any(|name| path.ends_with(name));
+        state.is_erased = pass.erases_plain && state.is_current && !leftovers.iter().any(is_own);
         state.leftovers = leftovers;
     }
 }
@@ -312,6 +325,7 @@ impl Place {
             holders: &self.holders,
             outside: &pass.outside,
             keeps_other_shares: !pass.is_settled,
+            opened_from: pass.opened_from,
         };
         if content.is_in(file.as_ref()) && !is_damaged {
             return Ok(());

@@ -1,6 +1,8 @@
 //! `/keyring-shares` and `/keyring-copy`: whether the keyring is split, among whom, and whether the operator has saved it.
 
-use key_shares::Epoch;
+use std::collections::BTreeSet;
+
+use key_shares::{Epoch, Holder};
 use keys::KeyId;
 use kv::control::{self, FORMAT_VERSION, KEYRING_COPY, KEYRING_SHARES};
 use kv::{Batch, Kv, KvError};
@@ -21,10 +23,25 @@ pub struct SharesRecord {
     pub target: Option<TargetEpoch>,
     /// Set once every holder has the target. Older shares, and without a target all shares, may then be erased.
     pub is_settled: bool,
+    /// The newest epoch that has reached all holders but those of disabled machines. Older ones open no newer file.
+    #[serde(default)]
+    pub opened_from: u64,
     /// Set from the first settled epoch on: no machine writes the keyring in plain.
     pub is_sealed: bool,
+    /// The drives and machines that had the keyring in plain when that happened, and have not confirmed its erasure.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unerased: Option<UnerasedPlaces>,
     #[serde(skip)]
     revision: Option<Revision>,
+}
+
+/// Where the keyring may still lie in plain. A drive that leaves stays here, until a rotation makes its copy stale.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnerasedPlaces {
+    /// The drives, and the machines for their metadata directories.
+    pub places: BTreeSet<Holder>,
+    /// The key that was in use then.
+    pub(super) key: Option<KeyId>,
 }
 
 /// The newest epoch.
@@ -58,7 +75,9 @@ impl SharesRecord {
             number: 0,
             target: None,
             is_settled: true,
+            opened_from: 0,
             is_sealed: false,
+            unerased: None,
             revision: None,
         };
         Ok(found.map_or(absent, |(record, revision)| Self { revision: Some(revision), ..record }))
@@ -72,7 +91,14 @@ impl SharesRecord {
     /// The record in which the machines write the keyring in plain again, and then erase their shares.
     pub(super) fn without_epochs(&self) -> Self {
         let number = self.number + 1;
-        Self { number, target: None, is_settled: true, is_sealed: false, ..self.clone() }
+        Self {
+            number,
+            target: None,
+            is_settled: true,
+            is_sealed: false,
+            unerased: None,
+            ..self.clone()
+        }
     }
 
     /// The record that replaces a restored one, on a machine that has the epoch `highest`. The leader then draws a new epoch.

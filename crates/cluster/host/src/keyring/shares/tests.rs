@@ -191,6 +191,27 @@ async fn the_share_of_a_removed_drive_stops_counting() {
 }
 
 #[tokio::test]
+async fn a_drive_that_leaves_with_the_plain_keyring_is_named_until_a_rotation() {
+    let mut server = Server::new(4).await;
+    server.save().await;
+    while !server.progress().await.record.is_sealed {
+        server.keyring.look().await.expect("it follows");
+        server.keyring.lead_shares().await.expect("it leads");
+    }
+    assert!(server.progress().await.awaits_erasure());
+    let gone = server.lose_drive(3).await;
+    server.settle().await;
+    let progress = server.progress().await;
+    assert!(server.is_opened_by(&[gone]).await && !progress.awaits_erasure());
+    assert_eq!(Vec::from_iter(progress.unerased()), [&Holder::Drive(DriveId::new(3))]);
+
+    server.keyring.renew(RotationKind::Routine).await.expect("renewed");
+    server.save().await;
+    server.keyring.go_on().await.expect("they are used");
+    assert_eq!(server.progress().await.unerased().count(), 0);
+}
+
+#[tokio::test]
 async fn new_keys_wait_for_the_saved_copy() {
     let server = Server::new(3).await;
     server.save().await;

@@ -161,6 +161,35 @@ def stolen_machine(folder: Path) -> None:
     refused(newcomer, "does not open this backup", "recover", later_backup, "--drill", folder, "--saved-keyring", keyring)
 
 
+def absent_machines(folder: Path) -> None:
+    """Neither a machine that is off nor one that has lost its only drive may keep a thief's access open unnoticed."""
+    cluster = found(folder, "1,1,1,1,1")
+    await_shares(cluster.machines[0])
+    *others, off, stolen = cluster.machines
+    operator = others[0]
+    off_id, stolen_id = cluster.node_id(off), cluster.node_id(stolen)
+    drive = cluster.listed(stolen.drives[0])["id"]
+    stolen.kill()
+    MACHINES.append(stolen)
+    cluster.machines = [*others, off]
+    operator.ask("drive", "remove", drive, "--forced")
+    await_status(operator, f"a removed drive has the key of machine {stolen_id}")
+    known_to_thief = await_shares(operator)["epoch"]
+    eventually(lambda: operator.attempt("node", "ok-to-stop", off_id))
+    operator.ask("node", "disable", off_id)
+    off.kill()
+
+    report = operator.ask("node", "stolen", stolen_id, "--save", cluster.new_file("keyring"))
+    assert report["shares"]["state"] == "changing" and "warning" not in report["shares"], report
+    for machine in others:
+        epochs = json.loads((machine.drives[0] / SHARE_FILE).read_text())["file"]["epochs"]
+        (former,) = (kept for kept in epochs if kept["epoch"]["number"] == known_to_thief)
+        assert "file_key" not in former, machine.name
+    power_cut(cluster)
+    operator.ask("node", "enable", off_id)
+    await_shares(operator)
+
+
 def restore_after_ban(folder: Path) -> None:
     cluster = found(folder, "1,1,1,1")
     *others, banned = cluster.machines
@@ -202,6 +231,7 @@ def authority(folder: Path) -> None:
         cluster.use()
     newcomer = Machine(folder / "newcomer", 1, {"url"}, "")
     assert newcomer.run("join", "--token", token, *newcomer.reach()).returncode != 0
+    assert all(listed["used_by"] for listed in first.ask("token", "list"))
 
     # The machine that has missed both rotations is needed for the majority, and for the second share.
     first.kill()
@@ -250,6 +280,7 @@ def one_server(folder: Path) -> None:
     content = bytearray(damaged.read_bytes())
     content[len(content) // 2] ^= 1
     damaged.write_bytes(content)
+    refused(server, str(damaged), "check")
     server.start()
     await_status(server, f"the share in {damaged} was damaged")
     server.kill()
@@ -358,7 +389,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         try:
-            stories = [stolen_machine, restore_after_ban, authority, one_server, unlock_file, upgrade]
+            stories = [stolen_machine, absent_machines, restore_after_ban, authority, one_server, unlock_file, upgrade]
             {story.__name__: story for story in stories}[sys.argv[1]](folder)
         except Exception:
             for log in sorted(folder.glob("*/log")):
