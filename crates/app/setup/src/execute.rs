@@ -107,7 +107,14 @@ impl PlanRun<'_> {
         let Ok(tenant) = label.as_ref().map_or(Ok(Tenant::Number(root)), |it| it.parse()) else {
             return Ok(());
         };
-        let own = match account::called(&*self.control.kv, &tenant).await {
+        let mut found = account::called(&*self.control.kv, &tenant).await;
+        // The file may have renamed the tenant, which the plan refuses.
+        if matches!(found, Err(TenantError::Unknown(_)))
+            && let Some(number) = setup.account.as_ref().and_then(|it| it.0.parse().ok())
+        {
+            found = account::called(&*self.control.kv, &Tenant::Number(number)).await;
+        }
+        let own = match found {
             Err(TenantError::Unknown(_)) => return Ok(()),
             found => found?.id,
         };

@@ -125,9 +125,14 @@ impl<'a> DeclaredStates<'a> {
     }
 
     fn add(&mut self, entry: ImportedName, path: FieldPath, state: IdentityState) {
-        if self.states.insert(entry.clone(), state).is_some() {
+        let former = self.states.get(&entry);
+        if former.is_some() {
             self.faults
                 .push((path.clone(), format!("the file has this {} twice", entry.kind.word())));
+        }
+        // The file is refused then, but its revocation counts.
+        if !former.is_some_and(IdentityState::is_disabled) {
+            self.states.insert(entry.clone(), state);
         }
         self.paths.insert(entry, path);
     }

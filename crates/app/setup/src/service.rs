@@ -230,17 +230,24 @@ impl ClusterSetup {
         }
     }
 
-    /// For a start whose file the reader has refused: applies the revocations in the part that was read.
+    /// For a file that the reader has refused: applies the revocations in the part that was read.
     pub(crate) async fn revoke_only(
         &self,
         control: &SetupHandles,
         part: &LoadedSetup,
+        cause: RunCause,
     ) -> Result<Vec<SetupChange>, SetupError> {
         let _turn = self.turn.lock().await;
         let digest = &digest_of(control, &part.file).await.map_err(unread)?;
         let declared = Declarations::of(&part.file);
-        let mut run = FileRun::new(control, part, digest, RunCause::Start);
-        if note_start(control, digest, &declared).await.map_err(unread)? == StartDuty::Apply {
+        let mut run = FileRun::new(control, part, digest, cause);
+        let is_due = match cause {
+            RunCause::Start => {
+                note_start(control, digest, &declared).await.map_err(unread)? == StartDuty::Apply
+            }
+            RunCause::Operator { .. } => true,
+        };
+        if is_due {
             run.revoke(&self.faces, RevocationScope::All).await?;
         }
         Ok(run.done.changes)
@@ -340,6 +347,15 @@ impl SetupService for ClusterSetup {
         request: &ApplySetup,
     ) -> Result<SetupReport, SetupError> {
         self.apply_file(&SetupHandles::of(control), request).await
+    }
+
+    async fn revoke(
+        &self,
+        control: &Control,
+        part: &LoadedSetup,
+    ) -> Result<Vec<SetupChange>, SetupError> {
+        self.revoke_only(&SetupHandles::of(control), part, RunCause::Operator { prunes: false })
+            .await
     }
 
     async fn export(

@@ -134,7 +134,8 @@ impl StartFile {
         let Ok(Ok(part)) = self.read(LoadedSetup::read_revocations).await else {
             return refusal.to_string();
         };
-        match Box::pin(self.setup.revoke_only(&SetupHandles::of(&self.control), &part)).await {
+        let control = SetupHandles::of(&self.control);
+        match Box::pin(self.setup.revoke_only(&control, &part, RunCause::Start)).await {
             Ok(changes) => {
                 refusal.applied = changes.iter().map(ToString::to_string).collect();
                 refusal.to_string()

@@ -18,7 +18,7 @@ use crate::one_address::{DisableOneAddress, EnableOneAddress, GetOneAddress};
 use crate::operation::Method::{Delete, Get, Post};
 use crate::operation::{Entry, Request};
 use crate::process::{clock, logs, machine};
-use crate::setup::{ApplySetup, ExportSecrets, ExportSetup};
+use crate::setup::{ApplyRevocations, ApplySetup, ExportSecrets, ExportSetup};
 use crate::topology::dedication::DedicateDrive;
 use crate::topology::{authority, classes, drives, losses, nodes, tokens, upgrade};
 use crate::trace::TraceRequests;
@@ -187,6 +187,7 @@ pub static OPERATIONS: &[Entry] = &[
     Entry::local::<machine::ExportAccessKey>(),
     Entry::local::<machine::ExportMachineSecret>(),
     Entry::local::<ApplySetup>(),
+    Entry::local::<ApplyRevocations>(),
     Entry::local::<ExportSetup>(),
     Entry::local::<ExportSecrets>(),
     Entry::local::<ExportKeyring>(),
@@ -361,6 +362,10 @@ mod tests {
                 (
                     "apply_setup",
                     json!({ "setup": { "file": {}, "lines": { "name": "x", "lines": {} } } }),
+                ),
+                (
+                    "apply_revocations",
+                    json!({ "part": { "file": {}, "lines": { "name": "x", "lines": {} } } }),
                 ),
                 ("import_key", json!({ "id": "x", "secret": "y" })),
                 ("add_member remove_member", json!({ "name": "x", "user": "y" })),

@@ -23,6 +23,13 @@ pub struct ApplySetup {
     pub prune: bool,
 }
 
+/// Applies the revocations of a set-up file whose other fields or secrets cannot be read.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ApplyRevocations {
+    /// From [`LoadedSetup::read_revocations`].
+    pub part: LoadedSetup,
+}
+
 /// Describes the cluster as a set-up file without secrets.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ExportSetup {
@@ -161,6 +168,13 @@ pub trait SetupService: Send + Sync + 'static {
         request: &ApplySetup,
     ) -> Result<SetupReport, SetupError>;
 
+    /// See [`ApplyRevocations`].
+    async fn revoke(
+        &self,
+        control: &Control,
+        part: &LoadedSetup,
+    ) -> Result<Vec<SetupChange>, SetupError>;
+
     /// See [`ExportSetup`]. The caller has audited a request for secrets.
     async fn export(
         &self,
@@ -207,6 +221,16 @@ impl Operation for ApplySetup {
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
         service(control).map_err(SetupError::Unread)?.apply(control, &self).await
+    }
+}
+
+impl Operation for ApplyRevocations {
+    const NAME: &'static str = "apply_revocations";
+    type Reply = Vec<SetupChange>;
+    type Error = SetupError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        service(control).map_err(SetupError::Unread)?.revoke(control, &self.part).await
     }
 }
 

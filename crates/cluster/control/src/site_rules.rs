@@ -116,7 +116,7 @@ mod tests {
         create_kms_key disable_kms_key enable_kms_key set_prices remove_prices add_report remove_report \
         set_bucket_class set_bucket_quota remove_bucket_quota create_snapshot fork_bucket \
         add_event_target remove_event_target replay_events add_function remove_function \
-        add_replication remove_replication resync_replication fetch_replicas apply_setup";
+        add_replication remove_replication resync_replication fetch_replicas apply_setup apply_revocations";
 
     #[tokio::test]
     async fn a_standby_refuses_exactly_the_changes_to_what_follows() {

@@ -4,9 +4,10 @@ use std::fmt::{self, Write as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use anyhow::anyhow;
 use clap::Args;
-use control::setup::{ApplySetup, ExportSecrets, ExportSetup, SetupReport};
-use setup_file::LoadedSetup;
+use control::setup::{ApplyRevocations, ApplySetup, ExportSecrets, ExportSetup, SetupReport};
+use setup_file::{LoadedSetup, RefusedFile};
 
 use super::CallArgs;
 use crate::output::{self, WithText, printable};
@@ -51,7 +52,7 @@ impl ApplyArgs {
     /// # Errors
     /// When the file is refused, a change fails, or no server is running.
     pub fn run(self) -> anyhow::Result<ExitCode> {
-        let setup = LoadedSetup::read(&self.file)?;
+        let setup = LoadedSetup::read(&self.file).map_err(|refusal| self.revoke(refusal))?;
         let request = ApplySetup { setup, dry_run: self.dry_run, prune: self.prune };
         let report = self.call.ask(&request)?;
         let mut text = String::new();
@@ -59,6 +60,21 @@ impl ApplyArgs {
         output::print(&WithText { reply: &report, text }, self.call.json)?;
         let differs = self.dry_run && !report.changes.is_empty();
         Ok(if differs { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+    }
+
+    /// Applies the revocations of a file that cannot be read whole, and returns its refusal.
+    fn revoke(&self, mut refusal: RefusedFile) -> anyhow::Error {
+        let part = LoadedSetup::read_revocations(&self.file).ok().filter(|_| !self.dry_run);
+        match part.map(|part| self.call.ask(&ApplyRevocations { part })) {
+            Some(Ok(changes)) => {
+                refusal.applied = changes.iter().map(ToString::to_string).collect()
+            }
+            Some(Err(error)) => {
+                return anyhow!("{refusal}\nIts revocations may not be applied either: {error:#}");
+            }
+            None => {}
+        }
+        refusal.into()
     }
 
     fn render(&self, report: &SetupReport, out: &mut String) -> fmt::Result {

@@ -71,6 +71,21 @@ async fn a_refused_file_still_revokes() {
 }
 
 #[tokio::test]
+async fn a_revocation_survives_a_second_entry_of_its_key_and_a_renamed_tenant() {
+    let tenant = json!({ "account": OTHER, "users": { "app": user("theirs") } });
+    let old = json!({ "users": { "a": user("ours") }, "tenants": { "acme": tenant } });
+    let bed = TestBed::with(&old, RunMode::Apply).await;
+    let mut new = json!({ "users": { "a": user("ours"), "b": user("ours") }, "tenants": { "renamed": tenant } });
+    new["users"]["a"]["keys"][0]["disabled"] = true.into();
+    new["tenants"]["renamed"]["users"]["app"]["keys"][0]["disabled"] = true.into();
+    bed.run(&new, RunMode::Apply).await.unwrap_err();
+    for key in ["ours", "theirs"] {
+        let listed = bed.access_keys.find(&AccessKeyId::new(key).unwrap()).await.unwrap();
+        assert!(listed.unwrap().is_disabled, "{key}");
+    }
+}
+
+#[tokio::test]
 async fn a_revocation_is_the_first_change_and_finds_the_key_of_a_renamed_user() {
     let mut file = json!({ "users": { "app": user("app") }, "buckets": { "data": {} } });
     let bed = TestBed::with(&file, RunMode::Start).await;

@@ -350,6 +350,16 @@ class Starts(SetupCase):
         self.write(content)
         machine.start()
 
+    def test_a_file_that_cannot_be_read_whole_still_revokes(self) -> None:
+        machine = self.started_with({"users": {"app": user("app")}})
+        self.assertTrue(works(machine, key("app")))
+        text = '[users.app]\nkeys = [{ id = "app", disabled = true }]\n[buckets.data]\nversionning = {}\n'
+        done = machine.run("apply", self.write(text))
+        self.assertEqual(done.returncode, 1, done)
+        self.assertIn("versionning", done.stderr)
+        self.assertIn("change key app: disabled", done.stderr)
+        self.assertFalse(works(machine, key("app")))
+
     def test_a_start_revives_nothing_that_was_revoked(self) -> None:
         names = ["removed", "disabled", "rotated", "extended", "blocked", "manual", "tenants"]
         first: Document = {"users": {name: user(name) for name in names[:5]}, "tenants": {"acme": {"users": {"app": user("tenants")}}}}
