@@ -59,7 +59,7 @@ impl KeyPlan {
             is_forced,
             begins_early: dice.happens(0.5),
             has_unlock_file: draws_file || (needs_file && is_forced),
-            job_chance: dice.one_of(&[0.0, 0.4, 0.9]),
+            job_chance: dice.one_of(&[0.0, 0.5, 0.9, 0.9]),
             ambush_chance: dice.one_of(&[0.0, 0.15, 0.5]),
             dice_seed,
         }

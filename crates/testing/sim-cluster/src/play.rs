@@ -227,7 +227,7 @@ async fn suffer_and_recover(
 
     operator.upgrade_for_shares().await?;
     heal(site, operator).await?;
-    if operator.lose_holders().await? {
+    if operator.try_calm_key_job().await? {
         heal(site, operator).await?;
     }
     operator.conclude_keys().await?;

@@ -21,9 +21,12 @@ enum KeyJob {
     DamageShares,
     SufferTheft,
     SearchDisks,
+    ReturnToFormerKey,
+    /// Restores a backup from before another of these jobs.
+    RestoreFormerKeys,
 }
 
-const KEY_JOBS: [KeyJob; 8] = [
+const KEY_JOBS: [KeyJob; 11] = [
     KeyJob::SwitchSharesOffAndOn,
     KeyJob::RotateAuthority,
     KeyJob::RotateAuthority,
@@ -32,7 +35,23 @@ const KEY_JOBS: [KeyJob; 8] = [
     KeyJob::DamageShares,
     KeyJob::SufferTheft,
     KeyJob::SearchDisks,
+    KeyJob::ReturnToFormerKey,
+    KeyJob::RestoreFormerKeys,
+    KeyJob::RestoreFormerKeys,
 ];
+
+/// The jobs whose effect a restore must not undo.
+const LASTING_CHANGES: [KeyJob; 5] = [
+    KeyJob::SwitchSharesOffAndOn,
+    KeyJob::RotateAuthority,
+    KeyJob::RotateKeyring,
+    KeyJob::SufferTheft,
+    KeyJob::SufferTheft,
+];
+
+/// The jobs that need a healthy cluster.
+const CALM_JOBS: [KeyJob; 3] =
+    [KeyJob::DamageShares, KeyJob::SufferTheft, KeyJob::ReturnToFormerKey];
 
 impl Operator<'_> {
     /// In some runs, turns the shares on before the first fault.
@@ -90,6 +109,12 @@ impl Operator<'_> {
             }
             KeyJob::DamageShares => self.damage_shares().await?,
             KeyJob::SufferTheft => self.suffer_theft().await?,
+            KeyJob::ReturnToFormerKey => self.return_to_former_key().await?,
+            KeyJob::RestoreFormerKeys => {
+                self.back_up().await;
+                Box::pin(self.change_keys(site.keys.dice.one_of(&LASTING_CHANGES))).await?;
+                self.back_up_or_restore().await?;
+            }
             KeyJob::SearchDisks => {
                 if let Some((_, _frozen)) = self.settled_shares().await {
                     site.check_disks_lack_keys()?;
@@ -166,14 +191,14 @@ impl Operator<'_> {
         site.pursue_shares().await.ok()
     }
 
-    /// A cluster is seldom healthy during the faults, so these jobs get another chance after them. Returns whether one ran.
-    pub(crate) async fn lose_holders(&self) -> Checked<bool> {
+    /// A cluster is seldom healthy during the faults, so the [`CALM_JOBS`] get another chance after them. Returns whether one ran.
+    pub(crate) async fn try_calm_key_job(&self) -> Checked<bool> {
         let site = self.site;
         let dice = &site.keys.dice;
         if !site.keys.wants_shares.get() || !dice.happens(site.plan.keys.job_chance / 2.0) {
             return Ok(false);
         }
-        self.change_keys(dice.one_of(&[KeyJob::DamageShares, KeyJob::SufferTheft])).await?;
+        self.change_keys(dice.one_of(&CALM_JOBS)).await?;
         Ok(true)
     }
 

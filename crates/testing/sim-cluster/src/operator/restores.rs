@@ -35,7 +35,7 @@ impl Operator<'_> {
         }
     }
 
-    async fn back_up(&self) {
+    pub(super) async fn back_up(&self) {
         let ledger = &self.clients.ledger;
         let server = self.site.running_server();
         let file = format!("/backups/{}", ledger.serial());

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use sim_linux::{DiskId, DiskImage};
 
-use super::Operator;
+use super::losses::PermittedLoss;
+use super::{Operator, Removal};
+use crate::Checked;
 use crate::site::{Drive, Outage, Server};
 
 /// After the end of a fault, a start that it has doomed still fails, and the service manager pauses before the next.
@@ -14,6 +16,8 @@ const RESTART_TIME: Duration = Duration::from_secs(7);
 const MEETING_TIME: Duration = Duration::from_secs(10);
 /// A start that knows none of them says so after the deadline of its first read, and the operator then names one.
 const INTRODUCTION_TIME: Duration = Duration::from_secs(25);
+/// A machine has recorded its new key this long after one of its disks has left.
+const NEW_KEY_TIME: Duration = Duration::from_secs(10);
 
 impl Operator<'_> {
     pub(super) async fn take_snapshots(&self) {
@@ -64,6 +68,30 @@ impl Operator<'_> {
             server.end_outage(site, outage);
         };
         self.roll_back(server, server.may_snapshot_lead_alone.get(), restore).await;
+    }
+
+    /// Lets a machine replace its key, because a drive comes and goes, and then starts it from an image with the former key.
+    pub(super) async fn return_to_former_key(&self) -> Checked {
+        let site = self.site;
+        let machines = self.machines_with_drives();
+        if machines.len() < 3 || self.rotten_drive().is_some() {
+            return Ok(());
+        }
+        let server = site.keys.dice.pick(machines).expect("there are three");
+        self.snapshot(vec![server.clone()]).await;
+        self.add_drive_to(&server).await?;
+        let drive = server.drives().pop().expect("one was added");
+        let id = self.look_up(&drive, "id").await?;
+        self.insist(None, &format!("drive drain {id}")).await?;
+        self.remove(Removal::Drive(&id), false).await?;
+        server.discard_drive(site, &drive);
+        site.sleep(NEW_KEY_TIME).await;
+        let loss = self.take(async || self.stop_if_permitted(&server).await).await?;
+        if let Some(PermittedLoss::Stopped(_, outage)) = loss {
+            site.timeline.count("a machine returns with a former key");
+            self.roll_back_machine(&server, outage).await;
+        }
+        Ok(())
     }
 
     /// Plugs a drive in with the content of `image`.
