@@ -22,6 +22,7 @@ pub mod latest;
 pub mod limits;
 pub mod memory;
 pub mod metadata;
+mod mounts;
 pub mod node;
 pub mod places;
 pub mod processor;

@@ -12,12 +12,12 @@ use shards::{Identity, OpenError, Store, StoreOptions};
 use tokio::sync::oneshot;
 use types::{DriveId, NodeId, RefillId};
 
-use super::mounts;
 use super::remade::Remade;
 use super::survey::{Found, look_at};
 use crate::detached::on_thread;
 use crate::devices::OpenedDevices;
 use crate::home::MachineFiles;
+use crate::mounts;
 
 /// Whether the drive with this mark only lacks the proof that it is current, and is not known to have lost a shard.
 ///

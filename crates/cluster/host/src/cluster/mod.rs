@@ -10,7 +10,6 @@ mod keyring_files;
 mod machine_files;
 mod maker;
 mod membership_check;
-mod mounts;
 mod names;
 mod offline;
 mod places;
@@ -47,11 +46,10 @@ use types::{AccountId, DriveId, NodeId, SessionId};
 use crate::farewell::Farewell;
 
 pub use crate::detached::on_thread;
+pub use crate::mounts::{MountEntry, disk_of, mount_of, require_mounted};
 pub use machine_files::{CopyKeeper, metadata_directory};
 pub(crate) use maker::Maker;
 pub use maker::is_unverified;
-pub(crate) use mounts::device_name;
-pub use mounts::{MountEntry, disk_of, mount_of, require_mounted};
 pub use offline::{
     AtRest, SNAPSHOT_LIFE, drive_dirs, metadata_at_rest, metadata_found, metadata_refusal,
     metadata_set_aside,
@@ -329,7 +327,7 @@ impl Opener<'_> {
     /// With `dev` all drives are on one disk by design.
     fn shared_disks(&self) -> Vec<String> {
         let Mode::Serve { data, .. } = self.mode else { return Vec::new() };
-        let shared = mounts::shared(&*self.disk, data.iter().map(PathBuf::as_path));
+        let shared = crate::mounts::shared(&*self.disk, data.iter().map(PathBuf::as_path));
         let say = |drives: Vec<&Path>| {
             let device = |path: &Path| self.disk.device(path).ok();
             let is_one = drives.windows(2).all(|pair| device(pair[0]) == device(pair[1]));

@@ -10,7 +10,8 @@ use placement::Layout;
 use runtime::disk::Disk;
 use shards::{Identity, Store};
 
-use super::{cannot, mounts};
+use super::cannot;
+use crate::mounts;
 use crate::places::{META_INSIDE, Mode};
 
 /// A place where a drive is or may be made.

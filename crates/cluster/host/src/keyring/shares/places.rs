@@ -19,11 +19,11 @@ use types::{DriveId, NodeId};
 
 use super::outside::file_of;
 use super::{MachineShares, ShareHoldings};
-use crate::cluster::device_name;
 use crate::detached::on_thread;
 use crate::home::{KEYRING, MARKER};
 use crate::keyring::copies::{DriveMount, OpenDrive};
 use crate::keyring::places::{self as plain, COPY};
+use crate::mounts::device_name;
 use crate::places::META_INSIDE;
 use crate::small_file::{read_secret_bytes, replace_secret, shred};
 

@@ -109,7 +109,7 @@ pub(crate) fn device_name(disk: &dyn Disk, path: &Path) -> Option<String> {
 }
 
 /// Drives of which several are on one disk or pool, which is lost as a whole.
-pub(super) fn shared<'a>(
+pub(crate) fn shared<'a>(
     disk: &dyn Disk,
     drives: impl Iterator<Item = &'a Path>,
 ) -> Vec<Vec<&'a Path>> {
