@@ -338,6 +338,7 @@ mod tests {
             let request =
                 rotations::Rotate { tenant: None, all_tenants: false, keyring: false, all: true };
             self.fleet(request, "rotate", json!({ "whose": "all" }));
+            self.fleet(exposed::ListExposed, "exposed_secrets", Value::Null);
             self.fleet(rewrite::GetRewrite, "rewrite", Value::Null);
             self.fleet(rewrite::StartRewrite, "start_rewrite", Value::Null);
         }

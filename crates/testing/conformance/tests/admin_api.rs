@@ -29,5 +29,7 @@ fn every_operation_answers_as_the_published_schema_says() {
     let _not_running = first.invite(Place::Here);
     let client =
         Client::script("operate/admin_api.py", &server, &scratch).env("UC_ADMIN_TOKEN", TOKEN);
+    let client = client.env("UC_PROGRAM", &conformance::server_binary().display().to_string());
+    let client = client.env("UC_META", &first.home.path().join("meta").display().to_string());
     client.arg(scratch.folder("new-drive").display()).succeed();
 }

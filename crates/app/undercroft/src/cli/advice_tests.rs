@@ -8,7 +8,7 @@ use settings::SettingsCatalog;
 
 const NAME: &str = "undercroft ";
 /// Texts that follow the program's name and are no commands, such as the labels of derived keys.
-const NO_COMMANDS: [&str; 12] = [
+const NO_COMMANDS: [&str; 13] = [
     "' ||",
     "admin",
     "customer key",
@@ -21,6 +21,7 @@ const NO_COMMANDS: [&str; 12] = [
     "site cluster\\n",
     "site reply\\n",
     "tenant key 1",
+    "unlock file 1",
 ];
 
 /// A command in a text.

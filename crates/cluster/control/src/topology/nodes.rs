@@ -21,7 +21,7 @@ use crate::topology::drives::{self, DriveInfo};
 use crate::topology::layout::{self, LayoutChangeError};
 
 const BAN_BEFORE_FINALIZE: &str = "Until `undercroft upgrade finalize`, a thief of this machine can pose as another one. \
-    If it was stolen, finalize and run `undercroft node stolen`.";
+    If it was stolen, finalize and run `undercroft node stolen ID --save FILE`.";
 const BAN_OF_ITSELF: &str = "This machine has banned itself, so it must not make the next certificate authority: run \
     `undercroft ca rotate` on another one.";
 const SECRET_RETIRED: &str = "The --join-secret admits no machine now, because the banned one has it too: give all \

@@ -42,7 +42,10 @@ async fn operations_follow_the_table() {
             assert_eq!(before.state, from);
             let result = take(&bed, id, to).await;
             let after = get(&bed.records, id).await.expect("is there");
-            if from == to || from.leads_to(to) {
+            if (from, to) == (Removed, Banned) {
+                // A removed machine may turn out to be stolen, which retires the join secrets.
+                assert_eq!(result.expect("is allowed").state, Removed);
+            } else if from == to || from.leads_to(to) {
                 assert_eq!((after.state, &after.facts), (to, &before.facts), "{from:?} to {to:?}");
                 assert_eq!(result.expect("is allowed"), after);
             } else {

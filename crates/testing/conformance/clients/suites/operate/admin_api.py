@@ -7,6 +7,7 @@ joined and is not running.
 import http.client
 import json
 import os
+import subprocess
 import sys
 import time
 import urllib.error
@@ -342,6 +343,18 @@ def rotations(api: Api) -> None:
     assert api.call("GET /v1/rewrite")["began_at_ms"] is not None
 
 
+def shares(api: Api, folder: Path) -> None:
+    assert api.call("GET /v1/key-shares")["opened_by"] == "one_drive"
+    assert api.call("POST /v1/key-shares/disable")["state"] == "off"
+    api.call("POST /v1/key-shares/enable", expect=400)
+    for name in ("second-holder", "third-holder"):
+        (folder / name).mkdir()
+        api.call("POST /v1/drives", body={"path": str(folder / name)})
+    subprocess.run([os.environ["UC_PROGRAM"], "key", "save", folder / "saved-keyring", "--meta", os.environ["UC_META"]], check=True)
+    assert api.call("POST /v1/key-shares/enable")["state"] in ("changing", "on")
+    assert api.call("GET /v1/exposed-secrets")["new_keys_at_ms"]
+
+
 def drives(api: Api, directory: str) -> None:
     drive = api.call("POST /v1/drives", body={"path": directory})["id"]
     assert drive in [d["id"] for d in api.call("GET /v1/drives")]
@@ -408,6 +421,10 @@ def nodes_and_tokens(api: Api) -> None:
     assert api.call("GET /v1/nodes/{id}/loss", absent)["lost_objects"] == 0
     api.call("GET /v1/nodes/{id}", NO_ID, expect=404)
     api.call("GET /v1/nodes/{id}", "x", expect=400)
+    api.call("POST /v1/nodes/{id}/accept-key", absent, {"key": "ab"}, expect=400)
+    assert api.call("POST /v1/nodes/{id}/accept-key", absent, {"key": "ab" * 32})["id"] == absent
+    assert api.call("GET /v1/authority")["generation"] == 0
+    assert api.call("POST /v1/authority/rotate")["generation"] == 1
     for order, state in [("enable", "active"), ("drain", "draining"), ("disable", "disabled"), ("ban", "banned"), ("remove", "removed")]:
         assert api.call(f"POST /v1/nodes/{{id}}/{order}", absent)["state"] == state
 
@@ -439,6 +456,7 @@ def main() -> None:
     add_targets(api)
     rotations(api)
     remove_targets(api)
+    shares(api, Path(sys.argv[1]).parent)
     assert api.succeeded == set(api.operations), f"not called: {sorted(set(api.operations) - api.succeeded)}"
 
 

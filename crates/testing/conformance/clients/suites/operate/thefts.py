@@ -147,7 +147,8 @@ def stolen_machine(folder: Path) -> None:
 
     # The thief has a route to the cluster.
     stolen.spawn()
-    assert stolen.process and stolen.process.wait(120) != 0 and "shut out" in stolen.said()
+    assert stolen.process and stolen.process.wait(120) != 0 and "or banned" in stolen.said()
+    assert "unlocked" not in stolen.said()
     newcomer = Machine(folder / "newcomer", 1, {"url"}, "")
     assert newcomer.run("join", "--token", token, *newcomer.reach()).returncode != 0
     assert len(operator.ask("node", "list")) == 4
