@@ -161,7 +161,10 @@ class Procedures(unittest.TestCase):
         self.reader.enter("kubectl delete pvc data-undercroft-0 data-undercroft-1 --wait=false")
         self.reader.follow(GUIDE, RESTORE, 1)
         self.reader.enter(f"kubectl exec -i undercroft-2 -- undercroft meta restore - --yes --lost {lost[0]} --lost {lost[1]} < ~/undercroft.backup")
-        self.reader.follow(GUIDE, RESTORE, 3)
+        self.reader.enter(f"{UPGRADE} --set maintenance=closed; kubectl delete pods -l app.kubernetes.io/instance=undercroft --wait=false")
+        unlock = "kubectl exec -i undercroft-2 -- undercroft key unlock - < ~/undercroft-keyring.json"
+        eventually(lambda: expect("Unlocked" in (done := self.reader.attempt(unlock)).stdout, done))
+        self.reader.enter("kubectl rollout status statefulset undercroft")
         for node in lost:
             self.reader.enter(f"kubectl exec -it undercroft-2 -- undercroft node remove {node} --forced")
         self.reader.enter("kubectl exec -it undercroft-2 -- undercroft recover")
