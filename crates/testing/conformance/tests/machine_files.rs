@@ -157,6 +157,10 @@ fn a_lost_metadata_directory_returns_whole_and_a_lone_node_outlives_its_identity
     let names =
         ["node.json", "node.pem", "admin.token", "engine.json", "tls/ca.pem", "tls/ca-key.pem"];
     let files = || names.map(|name| fs::read(host.path("meta").join(name)).expect(name));
+    until("the node has noted its key", || {
+        let facts = host.read("meta/node.json");
+        facts.contains("\"key\":") && facts.contains("key_disks")
+    });
     let (before, node) = (files(), host.field("meta/node.json", "node"));
     host.lose("meta");
     for store in ["--meta meta", "--data a", ""] {
