@@ -202,6 +202,8 @@ class Cluster:
         advice = " ".join(status["problems"] + status["notes"])
         if "key save" in advice:
             machine.attempt("key", "save", self.new_file("keyring"))
+        if "too few holders" in advice:
+            machine.attempt("key", "shares", "off")
         if "clock confirm" in advice:
             machine.attempt("clock", "confirm")
         wants_drive = "Add a drive to keep the" in advice or "of its own: add a drive" in advice

@@ -214,6 +214,7 @@ def drain_machine(cluster: Cluster) -> bool:
 def rotate(cluster: Cluster) -> bool:
     machine = cluster.any()
     machine.ask("key", "rotate", "--keyring")
+    machine.ask("key", "save", cluster.new_file("keyring"))
     cluster.use()
     eventually(lambda: expect(not (waiting := machine.ask("key", "rotations")), waiting))
     return True
