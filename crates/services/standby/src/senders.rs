@@ -106,7 +106,10 @@ impl PartSenders {
             (it.standing.terms(), it.site.pair.clone(), it.site.other_url.clone())
         };
         let mut known = self.calls.pair.lock();
-        let is_same = identity(&known) == identity(pair) && pair.standing.leads();
+        // The loops sign with the secret of their start.
+        let has_same_secret = known.site.sealed_secret == pair.site.sealed_secret;
+        let is_same =
+            identity(&known) == identity(pair) && has_same_secret && pair.standing.leads();
         if is_same {
             *known = pair.clone();
         }
