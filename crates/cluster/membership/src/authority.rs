@@ -333,7 +333,8 @@ mod tests {
     #[tokio::test]
     async fn a_rotation_needs_format_5_and_passes_every_remembered_generation() {
         let bed = Bed::new().await;
-        let (records, keychain) = (&bed.records, &bed.keychain);
+        let records = &bed.records;
+        let keychain = &bed.keychain;
         assert!(bed.adopt_keyring().await);
         let first = ensure(records, keychain, CLUSTER).await.expect("made");
         let early = rotate(records, keychain, CLUSTER).await;

@@ -132,7 +132,8 @@ fn objects_wait_for_a_sealed_vault_and_can_leave_it() {
 #[test]
 fn a_start_stays_locked_until_vault_gives_its_share() {
     soak::needs!(Python);
-    let (scratch, is_sealed) = (Scratch::new(), Arc::new(AtomicBool::new(false)));
+    let scratch = Scratch::new();
+    let is_sealed = Arc::new(AtomicBool::new(false));
     fs::write(scratch.path().join("token"), TOKEN).expect("written");
     let address = format!("--vault-address={}", mock_vault(is_sealed.clone()));
     let launch = Launch::serve(&scratch, &["a"]).arg(address).arg("--vault-token-file=token");

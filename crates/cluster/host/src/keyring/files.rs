@@ -342,7 +342,8 @@ impl KeyringFiles {
             self.copies.spread(&keyring).await;
         }
         self.spread_shares(&keyring).await;
-        let (drives, clock) = (self.copies.open_drives(), &*self.runtime.clock);
+        let drives = self.copies.open_drives();
+        let clock = &*self.runtime.clock;
         self.traces.refresh(drives, (&keyring, self.is_own()), &self.disk, clock).await;
     }
 

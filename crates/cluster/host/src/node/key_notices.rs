@@ -37,7 +37,7 @@ pub struct KeyReplaced {
     peer: NodeId,
 }
 
-/// Hears notices.
+/// Receives a peer's notice that this machine's key was replaced.
 pub(super) struct KeyNotices(pub(super) Weak<Node>);
 
 #[async_trait::async_trait]
