@@ -1,6 +1,6 @@
 //! `serve --setup`. A file that cannot be applied never stops the server: health names the cause, and a worker tries again.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use control::Control;
 use control::health::{Findings, HealthCheck, ServerHealth};
 use parking_lot::Mutex;
 use runtime::{BlockingPool, Progress, Worker};
-use setup_file::{LoadedSetup, RefusedFile};
+use setup_file::{LoadedSetup, MalformedFile};
 
 use crate::handles::SetupHandles;
 use crate::history::{SetupHistory, StartDuty, digest_of};
@@ -117,12 +117,9 @@ impl StartFile {
     }
 
     /// The outer error says that the file does not answer.
-    async fn read(
-        &self,
-        read: fn(&Path) -> Result<LoadedSetup, RefusedFile>,
-    ) -> Result<Result<LoadedSetup, RefusedFile>, String> {
+    async fn read(&self) -> Result<Result<LoadedSetup, Box<MalformedFile>>, String> {
         let path = self.path.clone();
-        let read = self.reader.run(move || read(&path));
+        let read = self.reader.run(move || LoadedSetup::read(&path));
         let read = runtime::timeout(&*self.control.runtime.clock, READ_WAIT, read).await;
         let name = self.path.display();
         read.and_then(Result::ok)
@@ -130,8 +127,9 @@ impl StartFile {
     }
 
     /// Applies what revocations a malformed file has, and returns the text of its refusal.
-    async fn refuse(&self, mut refusal: RefusedFile) -> String {
-        let Ok(Ok(part)) = self.read(LoadedSetup::read_revocations).await else {
+    async fn refuse(&self, file: Box<MalformedFile>) -> String {
+        let MalformedFile { mut refusal, revocations } = *file;
+        let Some(part) = revocations else {
             return refusal.to_string();
         };
         let control = SetupHandles::of(&self.control);
@@ -148,9 +146,9 @@ impl StartFile {
     async fn apply(&self) -> Result<String, String> {
         let control = &SetupHandles::of(&self.control);
         let name = self.path.display();
-        let loaded = match self.read(LoadedSetup::read).await? {
+        let loaded = match self.read().await? {
             Ok(loaded) => loaded,
-            Err(refusal) => return Err(self.refuse(refusal).await),
+            Err(file) => return Err(Box::pin(self.refuse(file)).await),
         };
         let digest = digest_of(control, &loaded.file).await.map_err(|failure| failure.message)?;
         let end = Box::pin(self.setup.run(control, &loaded, &digest, RunCause::Start)).await;

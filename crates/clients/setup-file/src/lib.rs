@@ -21,7 +21,7 @@ pub use model::{
     BucketSetup, GroupSetup, KeySetup, PolicySetup, ProviderSetup, QueueSetup, QuotaSetup,
     RoleSetup, SetupFile, TableSetup, TenantSetup, UserSetup,
 };
-pub use reader::{FILE_MAX_BYTES, LoadedSetup, SecretSources};
+pub use reader::{FILE_MAX_BYTES, LoadedSetup, MalformedFile, SecretSources};
 pub use values::{AwsDocument, PlainValue, PolicyDocument, SecretValue};
 
 /// The JSON schema of the file, as `docs/reference/setup.schema.json` publishes it.

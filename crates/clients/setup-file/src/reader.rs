@@ -39,7 +39,14 @@ pub struct SecretSources<'a> {
     pub variable: &'a dyn Fn(&str) -> Option<String>,
 }
 
-type FileParser = fn(&str, &[u8], &SecretSources<'_>) -> Result<LoadedSetup, RefusedFile>;
+/// A file that cannot be read whole.
+#[derive(Debug)]
+pub struct MalformedFile {
+    /// Its faults.
+    pub refusal: RefusedFile,
+    /// Its keys, and its disabled users and groups, as far as they are well-formed. `None` unless it is TOML or JSON.
+    pub revocations: Option<LoadedSetup>,
+}
 
 impl std::fmt::Debug for LoadedSetup {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -60,31 +67,8 @@ impl LoadedSetup {
     /// Reads the file at `path`, or standard input for `-`, with the secrets that it names in this process's environment.
     ///
     /// # Errors
-    /// [`RefusedFile`].
-    pub fn read(path: &Path) -> Result<Self, RefusedFile> {
-        Self::read_by(path, Self::parse)
-    }
-
-    /// As [`Self::read`], but only the keys and the disabled users and groups, as far as they are well-formed. A start
-    /// takes the revocations of a refused file from them.
-    ///
-    /// # Errors
-    /// The file cannot be read, or is neither TOML nor JSON.
-    pub fn read_revocations(path: &Path) -> Result<Self, RefusedFile> {
-        Self::read_by(path, Self::parse_revocations)
-    }
-
-    pub(crate) fn parse_revocations(
-        name: &str,
-        bytes: &[u8],
-        sources: &SecretSources<'_>,
-    ) -> Result<Self, RefusedFile> {
-        let mut lines = FileLines::named(name);
-        let tree = syntax::parse(bytes, &mut lines).map_err(|fault| lines.refusal(vec![fault]))?;
-        Ok(Self { file: revocations::of_file(&tree, sources), lines })
-    }
-
-    fn read_by(path: &Path, parse: FileParser) -> Result<Self, RefusedFile> {
+    /// [`MalformedFile`].
+    pub fn read(path: &Path) -> Result<Self, Box<MalformedFile>> {
         let is_piped = path == Path::new("-");
         let name = if is_piped { "standard input".into() } else { path.to_string_lossy() };
         let bytes = match is_piped {
@@ -94,10 +78,26 @@ impl LoadedSetup {
         let bytes = bytes.map_err(|error| {
             let lines = FileLines::named(&name);
             let cause = format!("it cannot be read: {error}");
-            lines.refusal(vec![lines.fault(&FieldPath::default(), cause)])
+            let refusal = lines.refusal(vec![lines.fault(&FieldPath::default(), cause)]);
+            Box::new(MalformedFile { refusal, revocations: None })
         })?;
         let dir = path.parent().map(Path::to_owned).unwrap_or_default();
-        parse(&name, &bytes, &SecretSources { dir, variable: &|name| std::env::var(name).ok() })
+        let sources = SecretSources { dir, variable: &|name| std::env::var(name).ok() };
+        // From the same bytes, because a pipe gives them only once.
+        Self::parse(&name, &bytes, &sources).map_err(|refusal| {
+            let revocations = Self::parse_revocations(&name, &bytes, &sources);
+            Box::new(MalformedFile { refusal, revocations })
+        })
+    }
+
+    pub(crate) fn parse_revocations(
+        name: &str,
+        bytes: &[u8],
+        sources: &SecretSources<'_>,
+    ) -> Option<Self> {
+        let mut lines = FileLines::named(name);
+        let tree = syntax::parse(bytes, &mut lines).ok()?;
+        Some(Self { file: revocations::of_file(&tree, sources), lines })
     }
 
     /// Parses the content of the file `name`.

@@ -26,7 +26,7 @@ pub struct ApplySetup {
 /// Applies the revocations of a set-up file whose other fields or secrets cannot be read.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ApplyRevocations {
-    /// From [`LoadedSetup::read_revocations`].
+    /// See [`setup_file::MalformedFile::revocations`].
     pub part: LoadedSetup,
 }
 

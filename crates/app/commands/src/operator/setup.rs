@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use anyhow::anyhow;
 use clap::Args;
 use control::setup::{ApplyRevocations, ApplySetup, ExportSecrets, ExportSetup, SetupReport};
-use setup_file::{LoadedSetup, RefusedFile};
+use setup_file::{LoadedSetup, MalformedFile};
 
 use super::CallArgs;
 use crate::output::{self, WithText, printable};
@@ -52,7 +52,7 @@ impl ApplyArgs {
     /// # Errors
     /// When the file is refused, a change fails, or no server is running.
     pub fn run(self) -> anyhow::Result<ExitCode> {
-        let setup = LoadedSetup::read(&self.file).map_err(|refusal| self.revoke(refusal))?;
+        let setup = LoadedSetup::read(&self.file).map_err(|file| self.revoke(*file))?;
         let request = ApplySetup { setup, dry_run: self.dry_run, prune: self.prune };
         let report = self.call.ask(&request)?;
         let mut text = String::new();
@@ -63,8 +63,9 @@ impl ApplyArgs {
     }
 
     /// Applies the revocations of a file that cannot be read whole, and returns its refusal.
-    fn revoke(&self, mut refusal: RefusedFile) -> anyhow::Error {
-        let part = LoadedSetup::read_revocations(&self.file).ok().filter(|_| !self.dry_run);
+    fn revoke(&self, file: MalformedFile) -> anyhow::Error {
+        let MalformedFile { mut refusal, revocations } = file;
+        let part = revocations.filter(|_| !self.dry_run);
         match part.map(|part| self.call.ask(&ApplyRevocations { part })) {
             Some(Ok(changes)) => {
                 refusal.applied = changes.iter().map(ToString::to_string).collect()

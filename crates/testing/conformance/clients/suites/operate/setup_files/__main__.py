@@ -360,6 +360,14 @@ class Starts(SetupCase):
         self.assertIn("change key app: disabled", done.stderr)
         self.assertFalse(works(machine, key("app")))
 
+        # A pipe gives the file only once.
+        machine.attempt("key", "enable", "app")
+        self.assertTrue(works(machine, key("app")))
+        command = [machine.binary(), "apply", "-", *machine.places()]
+        piped = subprocess.run(command, input=text, capture_output=True, text=True, env=machine.environment, timeout=PATIENCE_S, check=False)
+        self.assertEqual(piped.returncode, 1, piped)
+        self.assertFalse(works(machine, key("app")))
+
     def test_a_start_revives_nothing_that_was_revoked(self) -> None:
         names = ["removed", "disabled", "rotated", "extended", "blocked", "manual", "tenants"]
         first: Document = {"users": {name: user(name) for name in names[:5]}, "tenants": {"acme": {"users": {"app": user("tenants")}}}}
