@@ -36,6 +36,7 @@ mod tenants;
 #[cfg(test)]
 mod tests;
 
+pub use closure::ClosedTenantsCheck;
 pub use faces::OperatorFaces;
 pub use service::ClusterSetup;
 pub use start::apply_at_start;

@@ -1,5 +1,6 @@
 //! Single runs: revocations, closed tenants, and the limits of a plan.
 
+use control::health::HealthCheck as _;
 use control::setup::ExportScope;
 use iam::reconcile::KeySecrets;
 use iam::{Actor, EntityKind};
@@ -9,6 +10,7 @@ use types::AccessKeyId;
 use super::bed::{OTHER, ROOT, RunFate, RunMode, TestBed, account};
 use super::files::document;
 use super::judge::holder;
+use crate::ClosedTenantsCheck;
 
 const SECRET: &str = "not-a-secret-1";
 const NEW_SECRET: &str = "not-a-secret-2";
@@ -130,6 +132,9 @@ async fn a_tenant_that_a_killed_run_has_closed_keeps_its_limit_and_opens_again()
     let kill_if_closed =
         async || if bed.lists("app").await { RunFate::Continues } else { RunFate::Killed };
     assert!(!bed.run_watched(&file("blue"), RunMode::Apply, kill_if_closed).await);
+    let health = ClosedTenantsCheck::new(bed.control.kv.clone());
+    let problems = async || health.findings().await.unwrap().problems;
+    assert!(problems().await[0].contains("has closed tenant"));
 
     let scope = ExportScope { tenant: None, only_identities: true, secrets: KeySecrets::Omitted };
     let export = crate::export::export(&bed.control, &bed.faces, &scope).await.unwrap();
@@ -138,6 +143,7 @@ async fn a_tenant_that_a_killed_run_has_closed_keeps_its_limit_and_opens_again()
     assert_eq!(bed.differences(&file("red")).await.unwrap(), [opening]);
     bed.run(&file("red"), RunMode::Apply).await.unwrap();
     assert!(bed.lists("app").await);
+    assert_eq!(problems().await, [""; 0]);
     assert_eq!(bed.differences(&json!({ "limit": limit })).await.unwrap(), [""; 0]);
 
     // No decision reads two users, so their pieces close nothing.

@@ -140,6 +140,7 @@ pub(super) async fn serve_engine(
     following.spawn(control.quotas.clone().follow());
     let setup = Arc::new(cluster_setup(config, start, &identities, &control, tables.clone()));
     control.setup.get_or_init(|| setup.clone());
+    source.add_check(setup::ClosedTenantsCheck::new(control.kv.clone()));
     if let Some(file) = &config.setup {
         // The file's changes are writes, too.
         runtime::timeout(&*runtime.clock, site::HOLD_WAIT, greeting.join_next()).await;
