@@ -5,6 +5,11 @@
 //! ```
 //! The cluster's records say which of them are in use. New ones are in every machine's file before they are, and old ones for as long as they
 //! may have to open something.
+//!
+//! A key that was drawn after a theft also has `thefts`, the number of thefts before it. A restore sets the records back and
+//! not this file, so the file tells whether the keys in use are stolen ones.
+
+use std::num::NonZeroU32;
 
 use runtime::Entropy;
 use serde::{Deserialize, Serialize};
@@ -29,7 +34,15 @@ pub enum Purpose {
 /// See the module.
 #[derive(Clone, Debug)]
 pub struct Keyring {
-    keys: Vec<(Purpose, Part)>,
+    keys: Vec<RingKey>,
+}
+
+#[derive(Clone, Debug)]
+struct RingKey {
+    purpose: Purpose,
+    part: Part,
+    /// The number of thefts before it was drawn.
+    thefts: u32,
 }
 
 /// Text that is no keyring. It says nothing of what stands there.
@@ -57,6 +70,9 @@ struct Entry {
     purpose: Purpose,
     id: KeyId,
     key: String,
+    /// Format 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    thefts: Option<NonZeroU32>,
 }
 
 impl Drop for Entry {
@@ -68,8 +84,7 @@ impl Drop for Entry {
 impl Keyring {
     /// A new one, with a key for each purpose.
     pub fn random(entropy: &dyn Entropy) -> Self {
-        let purposes = [Purpose::Cluster, Purpose::Control];
-        Self { keys: purposes.map(|purpose| (purpose, Part::random(entropy))).into() }
+        Self { keys: Vec::new() }.with_new_keys(0, entropy)
     }
 
     /// Reads the text of a file.
@@ -84,11 +99,15 @@ impl Keyring {
         let part = |entry: &Entry| {
             let secret: [u8; SECRET_BYTES] =
                 Zeroizing::new(hex::decode(&entry.key)?).as_slice().try_into().ok()?;
-            Some((entry.purpose, Part::new(entry.id, Zeroizing::new(secret))))
+            Some(RingKey {
+                purpose: entry.purpose,
+                part: Part::new(entry.id, Zeroizing::new(secret)),
+                thefts: entry.thefts.map_or(0, NonZeroU32::get),
+            })
         };
         let keys: Option<Vec<_>> = file.keys.iter().map(part).collect();
         let keyring = Self { keys: keys.ok_or(KeyringError::Malformed)? };
-        let has = |purpose| keyring.keys.iter().any(|(known, _)| *known == purpose);
+        let has = |purpose| keyring.keys.iter().any(|key| key.purpose == purpose);
         let is_whole = has(Purpose::Cluster) && has(Purpose::Control);
         if is_whole { Ok(keyring) } else { Err(KeyringError::Incomplete) }
     }
@@ -98,10 +117,11 @@ impl Keyring {
     /// # Panics
     /// Never: texts and numbers are JSON.
     pub fn to_text(&self) -> Zeroizing<String> {
-        let entry = |(purpose, part): &(Purpose, Part)| Entry {
+        let entry = |RingKey { purpose, part, thefts }: &RingKey| Entry {
             purpose: *purpose,
             id: part.id(),
             key: hex::encode(part.expose()),
+            thefts: NonZeroU32::new(*thefts),
         };
         let file = File { v: VERSION, keys: self.keys.iter().map(entry).collect() };
         let text = serde_json::to_string_pretty(&file).expect("it is JSON");
@@ -113,18 +133,18 @@ impl Keyring {
     /// # Panics
     /// Never: there is one for each purpose.
     pub fn newest(&self, purpose: Purpose) -> &Part {
-        let of = self.keys.iter().rfind(|(known, _)| *known == purpose);
-        &of.expect("a keyring has a key for each purpose").1
+        let of = self.keys.iter().rfind(|key| key.purpose == purpose);
+        &of.expect("a keyring has a key for each purpose").part
     }
 
     /// The key of this name.
     pub fn find(&self, id: KeyId) -> Option<&Part> {
-        self.keys.iter().map(|(_, part)| part).find(|part| part.id() == id)
+        self.keys.iter().map(|key| &key.part).find(|part| part.id() == id)
     }
 
     /// The names of all keys, the oldest first.
     pub fn ids(&self) -> impl Iterator<Item = KeyId> {
-        self.keys.iter().map(|(_, part)| part.id())
+        self.keys.iter().map(|key| key.part.id())
     }
 
     /// Whether both keyrings have the key of this name, with the same secret. It does not take constant time.
@@ -155,15 +175,36 @@ impl Keyring {
     /// The same with another new key for each purpose.
     #[must_use]
     pub fn renewed(&self, entropy: &dyn Entropy) -> Self {
-        let mut keys = self.keys.clone();
-        keys.extend(Self::random(entropy).keys);
-        Self { keys }
+        self.clone().with_new_keys(self.thefts(), entropy)
+    }
+
+    /// As [`Self::renewed`], and all present keys count as stolen.
+    #[must_use]
+    pub fn renewed_after_theft(&self, entropy: &dyn Entropy) -> Self {
+        self.clone().with_new_keys(self.thefts().saturating_add(1), entropy)
+    }
+
+    /// Whether it has this key, and one that was drawn after the theft of this key.
+    pub fn knows_as_stolen(&self, id: KeyId) -> bool {
+        let key = self.keys.iter().find(|key| key.part.id() == id);
+        key.is_some_and(|key| key.thefts < self.thefts())
+    }
+
+    fn thefts(&self) -> u32 {
+        self.keys.iter().map(|key| key.thefts).max().unwrap_or(0)
+    }
+
+    fn with_new_keys(mut self, thefts: u32, entropy: &dyn Entropy) -> Self {
+        for purpose in [Purpose::Cluster, Purpose::Control] {
+            self.keys.push(RingKey { purpose, part: Part::random(entropy), thefts });
+        }
+        self
     }
 
     /// The same with the keys of `other` that it lacks. They count as older than its own.
     #[must_use]
     pub fn with_keys_of(&self, other: &Self) -> Self {
-        let lacking = other.keys.iter().filter(|(_, part)| self.find(part.id()).is_none());
+        let lacking = other.keys.iter().filter(|key| self.find(key.part.id()).is_none());
         Self { keys: lacking.chain(&self.keys).cloned().collect() }
     }
 
@@ -171,7 +212,7 @@ impl Keyring {
     #[must_use]
     pub fn without(&self, ids: &[KeyId]) -> Self {
         let mut keys = self.keys.clone();
-        keys.retain(|(_, part)| !ids.contains(&part.id()));
+        keys.retain(|key| !ids.contains(&key.part.id()));
         Self { keys }
     }
 }
@@ -194,6 +235,20 @@ mod tests {
             assert_ne!(read.newest(purpose).id(), old.id());
             assert_eq!(read.find(old.id()).map(Part::expose), Some(old.expose()));
             assert!(read.without(&[old.id()]).find(old.id()).is_none());
+        }
+    }
+
+    #[test]
+    fn the_file_remembers_which_keys_were_stolen() {
+        let entropy = SimEntropy::new(1);
+        let stolen = Keyring::random(&entropy).renewed(&entropy);
+        assert!(!stolen.to_text().contains("thefts"), "release 0.4 writes the same text");
+        let later = stolen.renewed_after_theft(&entropy).renewed(&entropy);
+        for keyring in [&later, &stolen.with_keys_of(&later)] {
+            let read = Keyring::parse(&keyring.to_text()).expect("it is one");
+            for id in later.ids() {
+                assert_eq!(read.knows_as_stolen(id), stolen.find(id).is_some());
+            }
         }
     }
 

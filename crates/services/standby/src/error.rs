@@ -24,6 +24,17 @@ pub enum SiteError {
         "the secret needs at least 32 random characters: make them with `openssl rand -hex 32`. Nothing was changed"
     )]
     ShortSecret,
+    /// A success would suggest that a stolen secret is gone.
+    #[error(
+        "this site already has that secret, so nothing was changed. To replace it, make a new one with `openssl rand -hex 32`"
+    )]
+    SameSecret,
+    /// The new secret would be sealed under a stolen key.
+    #[error(
+        "the keyring's new keys are not in use yet, so the thief could read this secret too. Nothing was changed: see \
+         `undercroft key rotations`, and try again"
+    )]
+    StolenKeys,
     /// Release 0.3 would take writes on a standby.
     #[error("a pair of sites needs format 4: run `undercroft upgrade finalize` at both sites")]
     OldFormat,
@@ -121,6 +132,8 @@ impl SiteError {
             | Self::Ambiguous(_) => ErrorKind::Invalid,
             Self::NotPaired | Self::NotKept(_) => ErrorKind::NotFound,
             Self::Paired(_)
+            | Self::SameSecret
+            | Self::StolenKeys
             | Self::Order(_)
             | Self::NotReady(_)
             | Self::Incomplete(_)

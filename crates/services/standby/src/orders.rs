@@ -192,8 +192,17 @@ impl LocalSite {
         }
         let order = || async {
             let pair = self.read_paired().await?;
-            let sealer = self.config.keychain.sealer().await?.ok_or(SiteError::NoKeyring)?;
-            let sealed_secret = sealer.seal(&site::key()?, secret.as_bytes());
+            let keychain = &self.config.keychain;
+            let sealer = keychain.sealer().await?.ok_or(SiteError::NoKeyring)?;
+            if keychain.uses_stolen_keys() {
+                return Err(SiteError::StolenKeys);
+            }
+            let place = site::key()?;
+            let present = keychain.open(&place, &pair.site.sealed_secret);
+            if present.is_some_and(|present| present.as_slice() == secret.as_bytes()) {
+                return Err(SiteError::SameSecret);
+            }
+            let sealed_secret = sealer.seal(&place, secret.as_bytes());
             let mut next = pair.standing.clone();
             next.state.is_settled = false;
             let site = SiteRecord { sealed_secret, ..pair.site.clone() };

@@ -11,6 +11,12 @@ fn a_stolen_machine_opens_nothing_and_cannot_return() {
 }
 
 #[test]
+fn one_of_three_machines_opens_nothing_and_a_restore_does_not_undo_the_new_keys() {
+    soak::needs!(Python);
+    play("one_of_three");
+}
+
+#[test]
 fn absent_machines_keep_no_access_open_for_a_thief() {
     soak::needs!(Python);
     play("absent_machines");

@@ -159,6 +159,7 @@ pub(super) struct RetiredKeys {
     keys: Vec<KeyId>,
     since: UnixMillis,
     last_theft: Option<LastTheft>,
+    in_use: Option<Pair>,
     next: Option<Pair>,
 }
 
@@ -169,6 +170,7 @@ impl RetiredKeys {
             keys: known.spare.clone(),
             since: known.spare_since_ms.unwrap_or_default(),
             last_theft: known.last_theft.clone(),
+            in_use: Some(known.in_use),
             next: known.next,
         }
     }
@@ -413,23 +415,27 @@ impl Keychain {
         })
     }
 
-    /// Fails if [`Self::announce`] would refuse a rotation of this kind now. Call it before storing new keys.
+    /// The kind that [`Self::announce`] would give this rotation now, or its refusal. Call it before storing new keys.
     ///
     /// # Errors
     /// [`RotationError`].
     #[runtime::boxed]
-    pub async fn admit_rotation(&self, kind: RotationKind) -> Result<(), RotationError> {
+    pub async fn admit_rotation(&self, kind: RotationKind) -> Result<RotationKind, RotationError> {
         let (known, _) = self.known().await?.ok_or(RotationError::NoKeyring)?;
-        self.admitted_kind(&known, kind).await.map(drop)
+        self.admitted_kind(&known, kind).await
     }
 
-    /// The kind that a rotation gets. One that replaces an announced rotation after a theft must still retire the stolen keys.
+    /// The kind that a rotation gets. Each must retire stolen keys that are still in use, or in use again.
     async fn admitted_kind(
         &self,
         known: &Known,
         asked: RotationKind,
     ) -> Result<RotationKind, RotationError> {
-        match asked.max(known.next_kind) {
+        let kind = match self.uses_stolen_keys() {
+            true => RotationKind::AfterTheft,
+            false => asked.max(known.next_kind),
+        };
+        match kind {
             RotationKind::Routine if !known.former.is_empty() => Err(RotationError::UnderWay),
             RotationKind::AfterTheft if !formats::is_format_5(&*self.inner.kv).await? => {
                 Err(RotationError::NeedsFormat5)
@@ -508,6 +514,24 @@ impl Keychain {
     pub(crate) fn honours_session(&self, key: KeyId, expires_at: UnixMillis) -> bool {
         let retired = self.inner.retired.read();
         !retired.is_exposed(key) && retired.honours(key, expires_at)
+    }
+
+    /// Whether the keyring knows the keys in use as stolen: their replacement is under way, or a restore has undone it. It
+    /// reads no record.
+    pub fn uses_stolen_keys(&self) -> bool {
+        let in_use = self.inner.retired.read().in_use;
+        self.knows_as_stolen(in_use)
+    }
+
+    /// Whether the keys in use are stolen ones, and no rotation under way ends that. It reads no record.
+    pub fn needs_rotation_after_theft(&self) -> bool {
+        let retired = self.inner.retired.read();
+        self.knows_as_stolen(retired.next.or(retired.in_use))
+    }
+
+    fn knows_as_stolen(&self, pair: Option<Pair>) -> bool {
+        let found = self.keyring().zip(pair);
+        found.is_some_and(|(keyring, pair)| keyring.knows_as_stolen(pair.control))
     }
 
     /// The generation of the keys that new objects and messages get. It reads no record, and lags by seconds.

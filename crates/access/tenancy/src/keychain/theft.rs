@@ -5,6 +5,8 @@
 //!
 //! * The [`KeyGeneration`] rises. Buckets and queues label their keys with it, and make new ones for new data.
 //! * Every earlier key of the keyring is *exposed*. It still opens records until they are resealed, but proves nothing any more.
+//!
+//! A restore undoes both. The keyring's file shows that ([`keys::Keyring::knows_as_stolen`]), and its machine repeats the rotation.
 
 use keys::KeyId;
 use serde::{Deserialize, Serialize};

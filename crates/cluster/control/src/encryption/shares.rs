@@ -158,7 +158,7 @@ impl Operation for DisableShares {
 }
 
 /// The status once no change is under way, or after [`PATIENCE`].
-pub(crate) async fn await_change(control: &Control) -> Result<SharesStatus, SharesError> {
+async fn await_change(control: &Control) -> Result<SharesStatus, SharesError> {
     let clock = &control.runtime.clock;
     let deadline = clock.monotonic() + PATIENCE;
     loop {

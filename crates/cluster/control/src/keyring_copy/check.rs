@@ -18,6 +18,8 @@ const UNSAVED: &str = "no saved copy of the keyring is on record, and no object 
     `undercroft key save FILE`";
 const ROTATED: &str = "the keyring was rotated, so a copy from before does not open the data: run `undercroft key save \
     FILE`";
+const STOLEN: &str = "keys from before `key rotate --all` are in use, because that rotation has just begun or a restore \
+    has undone it. The server replaces them: `undercroft key rotations` says what it waits for";
 const SPREADING: &str = "the keyring's rotation waits until every serving machine has the new keys: `undercroft key \
     rotations` names those that lack them";
 const AWAITS_COPY: &str = "the keyring's rotation waits until your saved copy has the new keys";
@@ -63,6 +65,7 @@ impl HealthCheck for KeyringCheck {
         found.gauges.push(("undercroft_keyring_saved", u64::from(is_saved)));
         found.gauges.push(("undercroft_keyring_copy_stale", u64::from(is_stale)));
         found.problems.extend(is_stale.then(|| STALE.to_owned()));
+        found.problems.extend(keychain.uses_stolen_keys().then(|| STOLEN.to_owned()));
         if let Some(keyring) = keychain.keyring().filter(|_| is_current.is_none()) {
             let note = if keyring.ids().count() > FIRST_KEYS { ROTATED } else { UNSAVED };
             found.notes.push(note.to_owned());

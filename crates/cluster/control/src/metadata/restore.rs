@@ -341,7 +341,8 @@ pub(super) fn notice(made_at: UnixMillis, now: UnixMillis) -> String {
         "This backup was made on {} ({}). The restore undoes every later change.\n\
          Access keys, users, policies and join tokens that you revoked since then become valid again, and disabled KMS \
          keys are enabled: revoke them again before you let clients in, and check `undercroft node list` for machines that you removed.\n\
-         The keyring of that time comes into use again: after a later theft, repeat `undercroft key rotate --all`.",
+         The keys of that time come into use again. If the keyring knows of a later theft, the server replaces them again, and \
+         `undercroft status` asks you to save it.",
         date.as_deref().unwrap_or("an invalid date"),
         age.as_deref().unwrap_or("ahead of this machine's clock")
     )

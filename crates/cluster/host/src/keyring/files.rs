@@ -406,8 +406,12 @@ impl KeyringFiles {
     pub(super) async fn renew(&self, kind: RotationKind) -> Result<(), RenewError> {
         let keychain = self.keychain();
         let keyring = keychain.keyring().ok_or(RotationError::NoKeyring)?;
-        keychain.admit_rotation(kind).await?;
-        let renewed = keyring.renewed(&*self.runtime.entropy);
+        let kind = keychain.admit_rotation(kind).await?;
+        let entropy = &*self.runtime.entropy;
+        let renewed = match kind {
+            RotationKind::Routine => keyring.renewed(entropy),
+            RotationKind::AfterTheft => keyring.renewed_after_theft(entropy),
+        };
         self.store(&renewed).await.map_err(RenewError::File)?;
         keychain.announce(renewed, kind).await?;
         self.spread().await;

@@ -267,6 +267,25 @@ impl KeyringRotation {
         Ok(())
     }
 
+    /// Repeats a rotation after a theft that a restore has undone, or that a crash has ended before its announcement.
+    /// Every machine looks, because one that was off since the theft does not know of it.
+    pub(super) async fn replace_stolen_keys(&self) -> anyhow::Result<()> {
+        let _turn = self.turn.lock().await;
+        let keychain = &self.keychain;
+        // The read between the two shows whether another machine has just done it.
+        let is_due = keychain.needs_rotation_after_theft()
+            && keychain.is_current().await?
+            && keychain.needs_rotation_after_theft();
+        if is_due {
+            let renewed = self.files.renew(RotationKind::AfterTheft).await;
+            renewed.context("keys from before a theft are in use, and cannot be replaced")?;
+            tracing::warn!(
+                "keys from before a theft are in use, as after a restore, so the keyring gets new keys again"
+            );
+        }
+        Ok(())
+    }
+
     /// Whether a backup from before this revision is to be kept.
     async fn is_backup_kept(&self, before: Revision) -> anyhow::Result<bool> {
         let now = self.runtime.clock.certain();
@@ -361,7 +380,9 @@ impl Worker for Keeping {
     }
 
     async fn step(&mut self) -> Result<Progress, String> {
-        self.0.look().await.map_err(|error| format!("{error:#}"))?;
+        let why = |error: anyhow::Error| format!("{error:#}");
+        self.0.look().await.map_err(why)?;
+        self.0.replace_stolen_keys().await.map_err(why)?;
         Ok(Progress::Idle(LOOK))
     }
 }

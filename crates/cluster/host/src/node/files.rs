@@ -64,6 +64,9 @@ pub struct Facts {
     /// The disks that this node's key has lain on.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) key_disks: BTreeSet<KeyDisk>,
+    /// This node's drives that were removed before it made its key.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) removed_before_key: BTreeSet<DriveId>,
     /// The access keys from the join, sealed by the keyring, until this machine has stored them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) sealed_keys: Option<String>,
@@ -105,6 +108,7 @@ impl Facts {
             trust: RememberedTrust::default(),
             authority_generation: None,
             key_disks: BTreeSet::new(),
+            removed_before_key: BTreeSet::new(),
             sealed_keys: None,
         }
     }

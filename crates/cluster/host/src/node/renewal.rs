@@ -12,7 +12,7 @@ use membership::nodes::{self, Node as Recorded};
 use net::{Identity, Validity};
 use placement::Layout;
 use tenancy::Keychain;
-use types::{ClusterId, NodeId};
+use types::{ClusterId, DriveId, NodeId};
 
 use super::Node;
 use super::files::KeyDisk;
@@ -81,12 +81,21 @@ impl Renewal {
     ) -> anyhow::Result<()> {
         self.follow_authority(node).await?;
         let disks = own_disks(node, self.id, layout);
-        let former = node.facts().as_ref().map(|facts| facts.key_disks.clone()).unwrap_or_default();
+        // A drive may come and go between two steps, and so never enter `key_disks`.
+        let removed = layout.removed.iter().filter(|drive| drive.node == self.id);
+        let removed: BTreeSet<DriveId> = removed.map(|drive| drive.id).collect();
+        let has_key_left = node.facts().as_ref().is_some_and(|facts| {
+            !facts.key_disks.is_subset(&disks) || !removed.is_subset(&facts.removed_before_key)
+        });
         // Release 0.4 cannot read the links between keys.
-        if !former.is_subset(&disks) && node.directory.are_keys_binding() {
+        if has_key_left && node.directory.are_keys_binding() {
             self.renew(node, shown, RenewalKind::NewKey).await?;
             tracing::info!("a disk has left this machine, which has therefore replaced its key");
-            return node.change_facts(DISK_PATIENCE, |facts| facts.key_disks = disks).await;
+            let stored = node.change_facts(DISK_PATIENCE, |facts| {
+                facts.key_disks = disks;
+                facts.removed_before_key = removed;
+            });
+            return stored.await;
         }
         node.change_facts(DISK_PATIENCE, |facts| facts.key_disks.extend(disks)).await?;
         let has_former_issuer = self.authority.is_some_and(|it| it.fingerprint != shown.issuer());

@@ -41,10 +41,11 @@ const KEY_JOBS: [KeyJob; 11] = [
 ];
 
 /// The jobs whose effect a restore must not undo.
-const LASTING_CHANGES: [KeyJob; 5] = [
+const LASTING_CHANGES: [KeyJob; 6] = [
     KeyJob::SwitchSharesOffAndOn,
     KeyJob::RotateAuthority,
     KeyJob::RotateKeyring,
+    KeyJob::RotateAllAndRewrite,
     KeyJob::SufferTheft,
     KeyJob::SufferTheft,
 ];
@@ -103,9 +104,13 @@ impl Operator<'_> {
                 }
             }
             KeyJob::RotateAllAndRewrite => {
-                let _ = site.change_keys("key rotate --all").await;
+                let stolen = site.keys.saved_keyring();
+                let has_begun = site.change_keys("key rotate --all").await.is_ok();
                 self.save_keyring().await?;
-                self.rewrite().await;
+                // Only `key rewrite` confirms that the new keys are in use, and so on every machine.
+                if self.rewrite().await && has_begun {
+                    site.keys.stolen_keyring.replace(stolen);
+                }
             }
             KeyJob::DamageShares => self.damage_shares().await?,
             KeyJob::SufferTheft => self.suffer_theft().await?,
@@ -153,16 +158,17 @@ impl Operator<'_> {
         self.begin_shares().await
     }
 
-    /// The command refuses until the rotation has come far enough.
-    pub(super) async fn rewrite(&self) {
+    /// The command refuses until the rotation has come far enough. Returns whether it has succeeded.
+    pub(super) async fn rewrite(&self) -> bool {
         for _ in 0..3 {
             self.site.sleep(self.site.keys.dice.up_to(WATCHING_TIME)).await;
             self.has_rewritten.set(true);
             if self.site.change_keys("key rewrite").await.is_ok() {
                 self.site.timeline.count("old objects are rewritten");
-                return;
+                return true;
             }
         }
+        false
     }
 
     /// Keeps faults away, and waits a while until the shares are on and all machines say `healthy`.
@@ -217,6 +223,7 @@ impl Operator<'_> {
             site.check_shares_stay().await?;
             self.until("for the end of the rotations", async || self.are_rotations_over().await)
                 .await?;
+            site.check_stolen_keyring_is_stale().await?;
             if self.await_shares().await? != SharesOutcome::TooFewHolders {
                 site.timeline.count("a run ends with shares on");
                 site.check_disks_lack_keys()?;

@@ -16,7 +16,7 @@ const RESTART_TIME: Duration = Duration::from_secs(7);
 const MEETING_TIME: Duration = Duration::from_secs(10);
 /// A start that knows none of them says so after the deadline of its first read, and the operator then names one.
 const INTRODUCTION_TIME: Duration = Duration::from_secs(25);
-/// A machine has recorded its new key this long after one of its disks has left.
+/// A machine has recorded its new key this long after it has made it.
 const NEW_KEY_TIME: Duration = Duration::from_secs(10);
 
 impl Operator<'_> {
@@ -79,12 +79,18 @@ impl Operator<'_> {
         }
         let server = site.keys.dice.pick(machines).expect("there are three");
         self.snapshot(vec![server.clone()]).await;
+        let replaced_keys = site.keys.replaced_machine_keys.get();
         self.add_drive_to(&server).await?;
         let drive = server.drives().pop().expect("one was added");
         let id = self.look_up(&drive, "id").await?;
         self.insist(None, &format!("drive drain {id}")).await?;
         self.remove(Removal::Drive(&id), false).await?;
         server.discard_drive(site, &drive);
+        self.until(&format!("for a new key of {server}"), async || {
+            let is_replaced = site.keys.replaced_machine_keys.get() > replaced_keys;
+            is_replaced.then_some(()).ok_or(format!("{drive} has its key"))
+        })
+        .await?;
         site.sleep(NEW_KEY_TIME).await;
         let loss = self.take(async || self.stop_if_permitted(&server).await).await?;
         if let Some(PermittedLoss::Stopped(_, outage)) = loss {

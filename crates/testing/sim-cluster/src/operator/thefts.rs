@@ -39,6 +39,7 @@ impl Operator<'_> {
         self.note_destruction();
         server.take_out_of_service();
         let outage = server.stop(site, StopKind::PowerCut);
+        let stolen_keyring = site.keys.saved_keyring();
         drop(frozen);
 
         self.until("for `node stolen`", async || {
@@ -50,6 +51,7 @@ impl Operator<'_> {
             said
         })
         .await?;
+        site.keys.stolen_keyring.replace(stolen_keyring);
         let has_one_share = shares == SharesOutcome::OnMachines;
         self.stolen.borrow_mut().push(StolenMachine { server, outage, has_one_share });
         if site.keys.dice.happens(0.5) {

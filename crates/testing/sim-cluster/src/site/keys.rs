@@ -22,8 +22,9 @@ pub(crate) const SHARES_FILE: &str = "keyring.shares.json";
 /// Where the operator puts the saved keyring for a command.
 const BROUGHT_KEYRING: &str = "/backups/keyring";
 
+const KEY_REPLACED: &str = "replaced its key";
 /// Parts of the log lines that begin or end a step of a change of keys.
-const STEP_SIGNS: [&str; 9] = [
+const STEP_SIGNS: [&str; 10] = [
     "the keyring gets new shares",
     "all holders have their new shares",
     "this machine keeps only the shares of one epoch",
@@ -31,7 +32,8 @@ const STEP_SIGNS: [&str; 9] = [
     "the keyring lies on the drives in plain again",
     "the new keys of the keyring are used",
     "the certificate of this node was renewed",
-    "replaced its key",
+    KEY_REPLACED,
+    "the keyring gets new keys again",
     "a restore brought back",
 ];
 
@@ -46,6 +48,10 @@ pub(crate) struct SiteKeys {
     /// Set once the shares that the operator wants have been on.
     had_shares: Cell<bool>,
     safe: Safe,
+    /// A saved keyring whose keys `key rotate --all` has replaced.
+    pub(crate) stolen_keyring: RefCell<Option<Vec<u8>>>,
+    /// How often a machine has said that it replaced its own key.
+    pub(crate) replaced_machine_keys: Cell<u64>,
     /// Each gets the machine of the next step of a change.
     step_watchers: RefCell<Vec<oneshot::Sender<Rc<Server>>>>,
 }
@@ -68,6 +74,8 @@ impl SiteKeys {
             wants_shares: Cell::new(false),
             had_shares: Cell::new(false),
             safe: Safe::default(),
+            stolen_keyring: RefCell::default(),
+            replaced_machine_keys: Cell::new(0),
             step_watchers: RefCell::default(),
         }
     }
@@ -89,6 +97,9 @@ impl SiteKeys {
 
     /// Reads a line of the log of `server`.
     pub(crate) fn follow_log(&self, server: &Rc<Server>, line: &str) {
+        if line.contains(KEY_REPLACED) {
+            self.replaced_machine_keys.update(|count| count + 1);
+        }
         if STEP_SIGNS.iter().any(|sign| line.contains(sign)) {
             self.note_step(server);
         }
@@ -97,6 +108,11 @@ impl SiteKeys {
     /// Puts a saved keyring into the safe.
     pub(crate) fn keep_copy(&self, file: &[u8]) {
         self.safe.add(file);
+    }
+
+    /// The newest saved keyring.
+    pub(crate) fn saved_keyring(&self) -> Option<Vec<u8>> {
+        self.safe.newest()
     }
 
     /// The operator no longer expects shares.
@@ -210,6 +226,20 @@ impl Site {
         let status = self.running_server().ask(self, "/v1/key-shares").await;
         if self.keys.had_shares.get() && status["state"] == "off" {
             return Err(Finding::new("shares stay on", status.to_string()));
+        }
+        Ok(())
+    }
+
+    /// Demands that a stolen keyring does not open the present data, whatever was restored since its theft.
+    pub(crate) async fn check_stolen_keyring_is_stale(&self) -> Checked {
+        let Some(stolen) = self.keys.stolen_keyring.take() else { return Ok(()) };
+        self.timeline.count("a stolen keyring is tried");
+        let server = self.running_server();
+        self.world.write_file(server.machine, BROUGHT_KEYRING, &stolen);
+        let result = server.run(self, &format!("key save --existing {BROUGHT_KEYRING}")).await;
+        if result.is_success || !result.errors.contains("stale") {
+            let evidence = result.errors + &result.output;
+            return Err(Finding::new("a stolen keyring stays out of use", evidence));
         }
         Ok(())
     }

@@ -225,6 +225,45 @@ async fn new_keys_wait_for_the_saved_copy() {
 }
 
 #[tokio::test]
+async fn a_restore_does_not_keep_stolen_keys_in_use() {
+    let server = Server::new(3).await;
+    let keychain = &server.keyring.keychain;
+    let key = control::KEYRING.key(&[]).expect("a key");
+    let back_up =
+        async || server.keyring.kv.get(&key).await.expect("answers").expect("it is there");
+    let finish = async || {
+        server.save().await;
+        server.keyring.go_on().await.expect("they are used");
+    };
+    server.save().await;
+    server.settle().await;
+    let before_theft = back_up().await;
+    server.keyring.renew(RotationKind::AfterTheft).await.expect("renewed");
+    let between_thefts = back_up().await;
+    finish().await;
+    let stolen = server.current();
+    server.keyring.renew(RotationKind::AfterTheft).await.expect("renewed");
+    finish().await;
+
+    for backup in [between_thefts, before_theft] {
+        let mut batch = Batch::default();
+        batch.put(key.clone(), backup.value);
+        server.commit(batch).await;
+        server.settle().await;
+        assert!(keychain.uses_stolen_keys());
+        let expected = server.current().ids().count() + 2;
+        for _ in 0..2 {
+            server.keyring.replace_stolen_keys().await.expect("it looks");
+            assert_eq!(server.current().ids().count(), expected);
+        }
+        finish().await;
+        let sealer = keychain.sealer().await.expect("answers").expect("a sealer");
+        assert!(stolen.find(sealer.control_key().id()).is_none());
+        assert!(sealer.unexposed_since().is_some() && !keychain.uses_stolen_keys());
+    }
+}
+
+#[tokio::test]
 async fn a_restored_record_leads_to_a_new_epoch() {
     let mut server = Server::new(4).await;
     server.save().await;

@@ -162,6 +162,43 @@ def stolen_machine(folder: Path) -> None:
     refused(newcomer, "does not open this backup", "recover", later_backup, "--drill", folder, "--saved-keyring", keyring)
 
 
+def one_of_three(folder: Path) -> None:
+    """The smallest cluster loses a machine, and then restores a backup from before the theft."""
+    cluster = found(folder, "2,2,2")
+    *others, stolen = cluster.machines
+    assert await_shares(stolen)["opened_by"] == "two_machines"
+    keyring = save(cluster)
+    await_no_secret(cluster, keyring)
+    steps.backup(cluster)
+    assert cluster.backup
+    stolen_id = cluster.node_id(stolen)
+    wanted = secrets_of(cluster, keyring)
+    stolen.kill()
+    MACHINES.append(stolen)
+    cluster.machines = others
+    assert not files_with(wanted, stolen.drives)
+    assert_opens_nothing(loot(folder / "thief", stolen.drives), cluster.backup.file, keyring)
+
+    operator = others[0]
+    operator.ask("node", "stolen", stolen_id, "--save", cluster.new_file("keyring"))
+    stolen.spawn()
+    assert stolen.process and stolen.process.wait(120) != 0 and "or banned" in stolen.said()
+    assert "unlocked" not in stolen.said()
+
+    cluster.kill_all()
+    operator.attempt("meta", "restore", cluster.backup.file, "--yes")
+    cluster.start_all()
+    await_status(operator, "keys from before `key rotate --all` are in use")
+
+    def has_new_keys() -> None:
+        operator.attempt("key", "save", cluster.new_file("keyring"))
+        expect(operator.ask("key", "exposed")["new_keys_at_ms"], "the stolen keys are in use")
+
+    eventually(has_new_keys)
+    refused(operator, "stale", "key", "save", "--existing", keyring)
+    cluster.ledger.verify(operator)
+
+
 def absent_machines(folder: Path) -> None:
     """Neither a machine that is off nor one that has lost its only drive may keep a thief's access open unnoticed."""
     cluster = found(folder, "1,1,1,1,1")
@@ -386,12 +423,14 @@ def upgrade(folder: Path) -> None:
     power_cut(cluster)
 
 
+STORIES = [stolen_machine, one_of_three, absent_machines, restore_after_ban, authority, one_server, unlock_file, upgrade]
+
+
 def main() -> None:
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         try:
-            stories = [stolen_machine, absent_machines, restore_after_ban, authority, one_server, unlock_file, upgrade]
-            {story.__name__: story for story in stories}[sys.argv[1]](folder)
+            {story.__name__: story for story in STORIES}[sys.argv[1]](folder)
         except Exception:
             for log in sorted(folder.glob("*/log")):
                 print(f"--- {log}\n{log.read_text(errors='replace')[-3000:]}")

@@ -422,6 +422,7 @@ def after_a_theft(pair: Pair) -> None:
     pair.standby.refuses("site", "rekey", secret, saying="32 random characters")
     secret.write_text(secrets.token_hex(32) + "\n")
     pair.standby.ask("site", "rekey", secret)
+    pair.standby.refuses("site", "rekey", secret, saying="already has that secret")
     write_some(round.work())
     eventually(lambda: expect((status := pair.primary.pair())["other"]["error"], status))
     # As an editor on Windows saves it.
