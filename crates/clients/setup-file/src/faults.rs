@@ -54,6 +54,10 @@ impl FieldPath {
         Self(names)
     }
 
+    pub(crate) fn names(&self) -> Vec<&str> {
+        self.0.iter().map(String::as_str).collect()
+    }
+
     pub(crate) fn depth(&self) -> usize {
         self.0.len()
     }

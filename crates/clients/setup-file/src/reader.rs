@@ -12,6 +12,7 @@ use serde_path_to_error::Segment;
 
 use crate::faults::{FieldPath, FileFault, FileLines, RefusedFile};
 use crate::model::{SetupFile, TenantSetup};
+use crate::syntax::ReadScope;
 use crate::values::SecretValue;
 use crate::{revocations, syntax};
 
@@ -96,7 +97,7 @@ impl LoadedSetup {
         sources: &SecretSources<'_>,
     ) -> Option<Self> {
         let mut lines = FileLines::named(name);
-        let tree = syntax::parse(bytes, &mut lines).ok()?;
+        let tree = syntax::parse(bytes, ReadScope::Revocations, &mut lines).ok()?;
         Some(Self { file: revocations::of_file(&tree, sources), lines })
     }
 
@@ -110,7 +111,8 @@ impl LoadedSetup {
         sources: &SecretSources<'_>,
     ) -> Result<Self, RefusedFile> {
         let mut lines = FileLines::named(name);
-        let tree = syntax::parse(bytes, &mut lines).map_err(|fault| lines.refusal(vec![fault]))?;
+        let tree = syntax::parse(bytes, ReadScope::Whole, &mut lines);
+        let tree = tree.map_err(|fault| lines.refusal(vec![fault]))?;
         let mut file = typed(tree, &lines).map_err(|fault| lines.refusal(vec![fault]))?;
         let mut faults = Vec::new();
         let others = FieldPath::default().join("tenants");

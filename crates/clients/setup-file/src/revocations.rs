@@ -3,6 +3,7 @@
 use serde::Deserialize as _;
 use serde_json::Value;
 
+use crate::faults::FieldPath;
 use crate::model::{GroupSetup, KeySetup, SetupFile, TenantSetup, UserSetup};
 use crate::reader::SecretSources;
 use crate::values::{PolicyDocument, SecretValue};
@@ -13,6 +14,41 @@ pub(crate) fn of_file(tree: &Value, sources: &SecretSources<'_>) -> SetupFile {
         file.tenants.insert(label.clone(), of_tenant(tenant, sources));
     }
     file
+}
+
+/// Whether [`of_file`] reads this field, or one within it.
+pub(crate) fn may_lie_in(path: &FieldPath) -> bool {
+    let names = path.names();
+    let in_tenant = match &names[..] {
+        ["tenants"] => &[],
+        ["tenants", _, rest @ ..] => rest,
+        all => all,
+    };
+    matches!(
+        in_tenant,
+        [] | ["keys", ..]
+            | ["users" | "groups"]
+            | ["users" | "groups", _]
+            | ["users" | "groups", _, "keys" | "disabled", ..]
+    )
+}
+
+/// Joins the two values of a member that JSON gives twice. A revocation in either counts, and a contradiction says nothing.
+pub(crate) fn merge(first: &mut Value, second: Value) {
+    match (first, second) {
+        (Value::Object(first), Value::Object(second)) => {
+            for (name, value) in second {
+                match first.get_mut(&name) {
+                    Some(present) => merge(present, value),
+                    None => drop(first.insert(name, value)),
+                }
+            }
+        }
+        (Value::Array(first), Value::Array(second)) => first.extend(second),
+        (Value::Bool(first), Value::Bool(second)) => *first |= second,
+        (first, second) if *first != second => *first = Value::Null,
+        _ => {}
+    }
 }
 
 fn members(table: &Value) -> impl Iterator<Item = (&String, &Value)> {

@@ -9,6 +9,7 @@ use serde_json::{Map, Number, Value};
 use toml::de::{DeTable, DeValue};
 
 use crate::faults::{FieldPath, FileFault, FileLines};
+use crate::revocations;
 
 const DEPTH_MAX: usize = 32;
 /// A value takes hundreds of bytes of the server's memory, however short its text is.
@@ -16,9 +17,18 @@ const FILE_VALUES_MAX: usize = 200_000;
 /// The server converts a setting several times. The most lifecycle rules that S3 takes, with filters, have fewer values.
 const SETTING_VALUES_MAX: usize = 32_768;
 
+/// The part of a file that is read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ReadScope {
+    Whole,
+    /// Only the fields that may take access away, so that no fault of another field hides them.
+    Revocations,
+}
+
 /// Builds the tree of one text.
 struct TreeBuilder<'a> {
     text: &'a str,
+    scope: ReadScope,
     /// The offset of each line end.
     line_ends: Vec<usize>,
     lines: &'a mut FileLines,
@@ -31,21 +41,25 @@ struct TreeBuilder<'a> {
 struct JsonMembers<'a>(Vec<(String, &'a RawValue)>);
 
 /// The content decides the syntax, because a mounted or piped file often has no telling name.
-pub(crate) fn parse(bytes: &[u8], lines: &mut FileLines) -> Result<Value, FileFault> {
+pub(crate) fn parse(
+    bytes: &[u8],
+    scope: ReadScope,
+    lines: &mut FileLines,
+) -> Result<Value, FileFault> {
     let encoding = |error: settings::EncodingError| {
         at_line(error.line, "the text is not UTF-8: save the file as UTF-8")
     };
     let text = settings::plain_text(bytes).map_err(encoding)?;
     if serde_json::from_str::<&RawValue>(&text).is_ok() {
-        return TreeBuilder::new(&text, lines).json_root();
+        return TreeBuilder::new(&text, scope, lines).json_root();
     }
     // Comments go first, because an apostrophe in one would open a string for the next step.
     let json = settings::toml_text(without_comments(&text).as_bytes()).map_err(encoding)?;
     if json.trim_start().starts_with('{') {
-        return TreeBuilder::new(&without_trailing_commas(&json), lines).json_root();
+        return TreeBuilder::new(&without_trailing_commas(&json), scope, lines).json_root();
     }
     let toml = settings::toml_text(bytes).map_err(encoding)?;
-    TreeBuilder::new(&toml, lines).toml_root()
+    TreeBuilder::new(&toml, scope, lines).toml_root()
 }
 
 fn at_line(line: usize, cause: &str) -> FileFault {
@@ -110,9 +124,13 @@ fn json_fault(error: &serde_json::Error) -> String {
 }
 
 impl<'a> TreeBuilder<'a> {
-    fn new(text: &'a str, lines: &'a mut FileLines) -> Self {
+    fn new(text: &'a str, scope: ReadScope, lines: &'a mut FileLines) -> Self {
         let line_ends = text.match_indices('\n').map(|(at, _)| at).collect();
-        Self { text, line_ends, lines, file_values: 0, setting_values: 0 }
+        Self { text, scope, line_ends, lines, file_values: 0, setting_values: 0 }
+    }
+
+    fn skips(&self, path: &FieldPath) -> bool {
+        self.scope == ReadScope::Revocations && !revocations::may_lie_in(path)
     }
 
     fn line_at(&self, offset: usize) -> usize {
@@ -164,11 +182,19 @@ impl<'a> TreeBuilder<'a> {
         let mut members = Map::new();
         for (name, raw) in serde_json::from_str::<JsonMembers<'a>>(text).map_err(invalid)?.0 {
             let path = path.join(&name);
+            if self.skips(&path) {
+                continue;
+            }
             self.enter(&path, self.offset_of(raw))?;
-            // Which of the two counts differs between programs, and one may be a deny.
-            if members.insert(name, self.json(raw, &path)?).is_some() {
-                let line = Some(self.line_at(self.offset_of(raw)));
-                return Err(FileFault { line, path, cause: "it is given twice".to_owned() });
+            let value = self.json(raw, &path)?;
+            match (members.get_mut(&name), self.scope) {
+                (None, _) => drop(members.insert(name, value)),
+                (Some(first), ReadScope::Revocations) => revocations::merge(first, value),
+                // Which of the two counts differs between programs, and one may be a deny.
+                (Some(_), ReadScope::Whole) => {
+                    let line = Some(self.line_at(self.offset_of(raw)));
+                    return Err(FileFault { line, path, cause: "it is given twice".to_owned() });
+                }
             }
         }
         Ok(members.into())
@@ -189,6 +215,9 @@ impl<'a> TreeBuilder<'a> {
         let mut members = Map::new();
         for (name, value) in table {
             let path = path.join(name.get_ref());
+            if self.skips(&path) {
+                continue;
+            }
             self.enter(&path, name.span().start)?;
             members.insert(name.get_ref().to_string(), self.toml(value.get_ref(), &path)?);
         }

@@ -127,6 +127,23 @@ fn a_refused_file_still_gives_its_revocations() {
 }
 
 #[test]
+fn repeated_members_and_deep_settings_hide_no_revocation() {
+    let deep = "[".repeat(40) + &"]".repeat(40);
+    let text = format!(
+        r#"{{
+            "buckets": {{ "twice": {{}}, "twice": {{ "cors": {deep} }} }},
+            "users": {{ "app": {{ "disabled": true, "tags": {deep}, "keys": [{{ "id": "one", "disabled": true }}] }} }},
+            "users": {{ "app": {{ "disabled": false, "keys": [{{ "id": "two", "disabled": true }}] }} }}
+        }}"#
+    );
+    assert!(parse(text.as_bytes()).is_err());
+    let sources = SecretSources { dir: PathBuf::from("/nonexistent"), variable: &|_| None };
+    let read = LoadedSetup::parse_revocations("f", text.as_bytes(), &sources).expect("JSON");
+    let keys = ["one", "two"].map(|id| json!({ "id": id, "disabled": true }));
+    assert_eq!(json!(read.file), json!({ "users": { "app": { "disabled": true, "keys": keys } } }));
+}
+
+#[test]
 fn the_published_schema_is_current() {
     let published = include_str!("../../../../docs/reference/setup.schema.json");
     assert!(
