@@ -190,6 +190,7 @@ pub static OPERATIONS: &[Entry] = &[
     Entry::local::<ApplyRevocations>(),
     Entry::local::<ExportSetup>(),
     Entry::local::<ExportSecrets>(),
+    Entry::local::<nodes::VetStolenNode>(),
     Entry::local::<ExportKeyring>(),
     Entry::local::<ConfirmKeyringCopy>(),
     Entry::local::<UnlockKeyring>(),
@@ -407,6 +408,7 @@ mod tests {
                 ("unlock_keyring", json!({ "text": "y" })),
                 ("export_machine_secret", json!({ "name": "admin_token" })),
                 ("accept_node_key", json!({ "id": "000000000000000a", "key": "ab".repeat(32) })),
+                ("vet_stolen_node", json!({ "id": "000000000000000a" })),
                 ("set_tenant", json!({ "tenant": "x" })),
             ] {
                 for name in names.split(' ') {

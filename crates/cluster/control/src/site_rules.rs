@@ -17,6 +17,7 @@ const ON_EVERY_SITE: &[&str] = &[
     "disable_node",
     "ban_node",
     "remove_node",
+    "vet_stolen_node",
     "accept_node_key",
     "rotate_authority",
     "add_drive",

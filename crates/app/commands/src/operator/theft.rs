@@ -13,7 +13,7 @@ use control::encryption::rotations::{ListRotations, Rotate};
 use control::encryption::shares::{GetShares, SharesState, SharesStatus, SmallestTheft};
 use control::topology::authority::{AuthorityStatus, RotateAuthority};
 use control::topology::losses::CountNodeLoss;
-use control::topology::nodes::{BanNode, NodeInfo};
+use control::topology::nodes::{BanNode, NodeInfo, VetStolenNode};
 use runtime::{Clock as _, RealClock};
 use serde::Serialize;
 use types::NodeId;
@@ -60,13 +60,14 @@ impl StolenArgs {
              for a file, follow the single steps in docs/operate/theft.md"
         );
         let file = keyring::resolved(&save)?;
-        // Nothing may delay the ban, so the count of what it costs comes later.
+        // This reads a few records. The count of the objects would delay the ban, so it comes later.
+        call.ask(&VetStolenNode { id })?;
         output::progress("Banning the machine.");
         let node = call.ask(&BanNode { id })?.node;
         let authority = replace_keys(&call, file.clone()).with_context(|| {
             format!(
                 "machine {id} is banned, but new data still gets keys that its thief may know. Mend this, and run the \
-                 command again on one of the other machines"
+                 command again"
             )
         })?;
         match call.ask(&CountNodeLoss { id }) {

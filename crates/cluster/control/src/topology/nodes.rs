@@ -19,6 +19,7 @@ use crate::operation::{Operation, OperationError, Progress};
 use crate::topology::authority::{self, AuthorityRequestError};
 use crate::topology::drives::{self, DriveInfo};
 use crate::topology::layout::{self, LayoutChangeError};
+use crate::topology::quorum;
 
 const BAN_BEFORE_FINALIZE: &str = "Until `undercroft upgrade finalize`, a thief of this machine can pose as another one. \
     If it was stolen, finalize and run `undercroft node stolen ID --save FILE`.";
@@ -68,6 +69,13 @@ pub struct DisableNode {
 pub struct BanNode {
     /// The node's id.
     #[schemars(with = "String")]
+    pub id: NodeId,
+}
+
+/// Fails if the keys could not be replaced from here after the ban of this machine. That mostly means a wrong id.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct VetStolenNode {
+    /// The node's id.
     pub id: NodeId,
 }
 
@@ -148,6 +156,19 @@ pub enum NodesError {
     /// The node's drives were not changed.
     #[error(transparent)]
     Layout(#[from] LayoutChangeError),
+    /// A banned machine cannot replace the keys.
+    #[error(
+        "{0} is this machine. Nothing was changed: check the id in `undercroft node list`, and run the command on a machine \
+         that was not stolen"
+    )]
+    StolenItself(NodeId),
+    /// Without a quorum, no command could lift the ban.
+    #[error(
+        "machine {0} is online, and the metadata has no majority without it, so its ban would stop the cluster until a \
+         restore. Nothing was changed: check the id in `undercroft node list`, and start the machines that are offline. \
+         `undercroft node ban {0}` bans it all the same"
+    )]
+    StolenHasQuorum(NodeId),
     /// The node is shut out, but its writer sessions remain open.
     #[error("the node's writer sessions were not ended; repeat the request")]
     Sessions(#[source] KvError),
@@ -164,7 +185,8 @@ pub enum NodesError {
 impl OperationError for NodesError {
     fn kind(&self) -> ErrorKind {
         match self {
-            Self::NoCluster(_) => ErrorKind::Invalid,
+            Self::NoCluster(_) | Self::StolenItself(_) => ErrorKind::Invalid,
+            Self::StolenHasQuorum(_) => ErrorKind::Conflict,
             Self::Node(error) => error.kind(),
             Self::Layout(error) => error.kind(),
             Self::Authority(error) => error.kind(),
@@ -258,6 +280,27 @@ impl Operation for BanNode {
         }
         notes.extend(had_secret.then_some(SECRET_RETIRED));
         Ok(ChangedNode { note: (!notes.is_empty()).then(|| notes.join(" ")), ..changed })
+    }
+}
+
+impl Operation for VetStolenNode {
+    const NAME: &'static str = "vet_stolen_node";
+    type Reply = ();
+    type Error = NodesError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        let id = self.id;
+        if control.membership()?.id == id {
+            return Err(NodesError::StolenItself(id));
+        }
+        let status = control.kv.status().await?;
+        let drives = drives_of(control, id).await?;
+        let has_quorum = quorum::depends_on(&status, &layout::stored(control).await?, &drives);
+        // The ban of an offline machine takes no vote away, so the answers of the peers matter only now.
+        match has_quorum && control.node_statuses().await.contains_key(&id) {
+            true => Err(NodesError::StolenHasQuorum(id)),
+            false => Ok(()),
+        }
     }
 }
 
