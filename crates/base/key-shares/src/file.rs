@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::num::NonZeroU64;
 
 use keys::{KeyId, Keyring, Part};
 use runtime::Entropy;
@@ -21,6 +22,9 @@ pub struct ShareFile {
     /// The names of the keyring's keys.
     keys: Vec<KeyId>,
     epochs: Vec<KeptEpoch>,
+    /// See [`FileContent::opened_from`]. The file remembers it, because a restore sets the cluster's record back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub opened_from: Option<NonZeroU64>,
     /// The [`KeyBundle`], sealed under a key that was drawn for this file.
     sealed: String,
 }
@@ -100,6 +104,7 @@ impl FileContent<'_> {
             cluster: self.cluster.to_owned(),
             keys,
             epochs,
+            opened_from: NonZeroU64::new(self.opened_from),
             sealed,
         })
     }
@@ -111,6 +116,7 @@ impl FileContent<'_> {
         let facts =
             |kept: &KeptEpoch| (kept.share.clone(), kept.outside.clone(), kept.file_key.is_some());
         found.cluster == self.cluster
+            && found.opened_from >= NonZeroU64::new(self.opened_from)
             && self.bundle.keyring.ids().eq(found.keys.iter().copied())
             && wanted.iter().map(facts).eq(found.epochs.iter().map(facts))
     }

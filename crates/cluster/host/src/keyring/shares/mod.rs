@@ -10,8 +10,7 @@
 //!
 //! So any two holders always have an epoch in common, also if one of them was off all the time. Once only disabled
 //! machines lack the target, the others keep their older shares for those, but seal the keyring under the target alone.
-//! The secrets of an epoch
-//! are never in a record: a thief who has an old keyring must learn nothing from a later replica.
+//! The secrets of an epoch are never in a record: a thief who has an old keyring must learn nothing from a later replica.
 //!
 //! `places.rs` writes the files, `outside.rs` has the unlock file, and `at_rest.rs` serves commands on a stopped machine.
 //! Not here: the wait of a locked start ([`crate::unlock`]).
@@ -77,7 +76,7 @@ struct ShareState {
     outside_fault: Option<String>,
     /// Set when this machine writes no secret in plain.
     is_sealed: bool,
-    /// See [`SharesRecord::opened_from`].
+    /// See [`SharesRecord::opened_from`]. It never falls, also if the record does after a restore.
     opened_from: u64,
     /// Set when `epochs` has nothing but a target that has reached all holders.
     is_settled: bool,
@@ -189,7 +188,10 @@ impl MachineShares {
 
     /// Takes note of the files on the disks, whose shares peers may ask for.
     pub(crate) fn set_found(&self, files: Vec<ShareFile>) {
-        self.state.lock().found = files;
+        let mut state = self.state.lock();
+        let remembered = files.iter().filter_map(|file| file.opened_from).max();
+        state.opened_from = state.opened_from.max(remembered.map_or(0, u64::from));
+        state.found = files;
     }
 
     /// The highest number of an epoch that this machine has a share or the secrets of.
@@ -211,8 +213,10 @@ impl MachineShares {
 
     /// Takes note of the epochs that `record` has retired, and returns whether that is news.
     pub(crate) fn retire_epochs(&self, record: &SharesRecord) -> bool {
-        std::mem::replace(&mut self.state.lock().opened_from, record.opened_from)
-            != record.opened_from
+        let mut state = self.state.lock();
+        let is_news = record.opened_from > state.opened_from;
+        state.opened_from = state.opened_from.max(record.opened_from);
+        is_news
     }
 
     pub(super) fn keyring(&self) -> Option<Arc<Keyring>> {
@@ -252,10 +256,10 @@ impl ShareState {
             }
         }
         self.epochs.sort_by_key(|secrets| secrets.epoch().number);
-        // The oldest is the one that the absent holder has.
-        let surplus = self.epochs.len().saturating_sub(EPOCHS_MAX);
-        if surplus > 0 {
-            self.epochs.drain(1..=surplus);
+        // The oldest is the one that the absent holder has. Without that of `opened_from`, it would open the files again.
+        while self.epochs.len() > EPOCHS_MAX {
+            let keeps_second = self.epochs[1].epoch().number == self.opened_from;
+            self.epochs.remove(if keeps_second { 2 } else { 1 });
         }
     }
 }

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bucket_keys::{BucketKeys, KeySources};
+use key_shares::FileContent;
 use kv::lease::BatchIds;
 use kv::memory::Memory;
 use kv::{Batch, Kv, commit_known, control};
@@ -261,6 +262,40 @@ async fn a_restore_does_not_keep_stolen_keys_in_use() {
         assert!(stolen.find(sealer.control_key().id()).is_none());
         assert!(sealer.unexposed_since().is_some() && !keychain.uses_stolen_keys());
     }
+}
+
+#[tokio::test]
+async fn a_retired_epoch_stays_retired_after_a_restore_and_many_changes() {
+    let runtime = Runtime::real();
+    let entropy = &*runtime.entropy;
+    let holders = BTreeSet::from([1, 2].map(|id| Holder::Machine(NodeId::new(id))));
+    let epoch = |number| EpochSecrets::new(number, &holders, entropy).expect("two holders");
+    let stolen = epoch(1);
+    let stolen_share = stolen.share_of(Holder::Machine(NodeId::new(2))).expect("a holder");
+    let bundle = KeyBundle { keyring: Keyring::random(entropy), epochs: vec![stolen, epoch(2)] };
+    let file_of = |bundle: &KeyBundle, opened_from| {
+        let content = FileContent {
+            cluster: "cluster",
+            bundle,
+            holders: &[Holder::Machine(NodeId::new(1))],
+            outside: &[],
+            keeps_other_shares: true,
+            opened_from,
+        };
+        ShareFile::parse(&content.seal(None, entropy).expect("a holder").to_bytes()).expect("whole")
+    };
+    let is_opened =
+        |file| !key_shares::open(&[file], std::slice::from_ref(&stolen_share)).bundles.is_empty();
+    assert!(is_opened(file_of(&bundle, 0)));
+
+    let restarted = MachineShares::new(false, None, runtime.clone());
+    restarted.set_found(vec![file_of(&bundle, 2)]);
+    let restored = SharesRecord::read(&*Memory::new()).await.expect("answers");
+    assert!(!restarted.retire_epochs(&restored));
+    restarted.unlock(bundle.clone(), None);
+    let mut state = restarted.state.lock();
+    state.learn((3..30).map(epoch));
+    assert!(!is_opened(file_of(&state.bundle(&bundle.keyring), state.opened_from)));
 }
 
 #[tokio::test]
