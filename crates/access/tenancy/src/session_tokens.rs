@@ -117,7 +117,7 @@ impl SessionTokens {
     ) -> Result<SessionKey, IssueError> {
         let source = self.source.read().clone();
         let under = match (sealer, &source) {
-            (Some(sealer), _) => sealer.control_key(),
+            (Some(sealer), _) => sealer.session_key(),
             (None, Some(KeyringSource::Own(keyring))) => keyring.newest(Purpose::Control),
             (None, _) => return Err(IssueError::NoKeyring),
         };

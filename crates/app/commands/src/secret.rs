@@ -13,6 +13,9 @@ use crate::operator::CallArgs;
 use crate::store::{RequestScope, StoreArgs};
 use crate::{output, places, running};
 
+const NO_SHARES: &str = "this machine's secrets are sealed, and its own shares do not open them. Start its server, or \
+    give your saved keyring with --keyring";
+
 /// `secret`.
 #[derive(Debug, Args)]
 pub struct SecretArgs {
@@ -56,8 +59,18 @@ impl SecretArgs {
         paths.drives.extend(server.into_iter().flat_map(|server| server.drives));
         paths.keyring.clone_from(&self.keyring);
         let files = MachineFiles::load(place.disk.clone(), paths)?;
+        let advice = match &self.keyring {
+            Some(file) => format!(
+                "{} does not open this machine's secrets: it is stale, or of another cluster",
+                file.display()
+            ),
+            None => NO_SHARES.to_owned(),
+        };
         let text = match files.is_locked() && !unlock(&files, &place, self.keyring)? {
-            true => ask_server(&place, name)?,
+            true => {
+                let asked = CallArgs::ask_at(&place.meta, &ExportMachineSecret { name });
+                asked.context(advice)?.map(|secret| secret.0)
+            }
             false => files.get(name.file_name()).map(|text| text.to_string()),
         };
         let text = text.with_context(|| {
@@ -85,12 +98,4 @@ fn unlock(
         }
     };
     Ok(keyrings.iter().any(|keyring| files.unlock(keyring)))
-}
-
-fn ask_server(place: &StorePlace, name: MachineSecret) -> anyhow::Result<Option<String>> {
-    let secret = CallArgs::ask_at(&place.meta, &ExportMachineSecret { name }).context(
-        "this machine's secrets are sealed, and its own shares do not open them. Start its server, or give your saved \
-         keyring with --keyring",
-    )?;
-    Ok(secret.map(|secret| secret.0))
 }

@@ -293,7 +293,7 @@ impl ServerCertVerifier for PeerNode {
 }
 
 /// Whoever joins by a wrong fingerprint hears it.
-const ANOTHER_CLUSTER: &str = "the fingerprint is of another cluster than the node";
+const ANOTHER_CLUSTER: &str = "the fingerprint is of another cluster than the node, or of a replaced authority: make a new token";
 
 /// Believes every node whose certificate was issued by the authority with this fingerprint; without one, every server.
 #[derive(Debug)]

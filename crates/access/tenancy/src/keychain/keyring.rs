@@ -217,6 +217,12 @@ pub enum RotationError {
          `undercroft upgrade finalize`. Until then, `undercroft key rotate --keyring` replaces only the keyring"
     )]
     NeedsFormat5,
+    /// The same, for a rotation that would be routine otherwise.
+    #[error(
+        "a restore has brought back keys from before a theft, and replacing them needs format 5, so no key was changed: run \
+         `undercroft upgrade finalize`, and the server replaces them"
+    )]
+    StolenInFormat4,
     /// Others changed the same again and again.
     #[error("others change the same keys again and again: try again")]
     Contended,
@@ -236,7 +242,7 @@ impl RotationError {
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::NoKeyring | Self::Contended => ErrorKind::Unavailable,
-            Self::UnderWay | Self::NeedsFormat5 => ErrorKind::Conflict,
+            Self::UnderWay | Self::NeedsFormat5 | Self::StolenInFormat4 => ErrorKind::Conflict,
             Self::Kv(error) => error.kind(),
         }
     }
@@ -246,6 +252,8 @@ impl RotationError {
 pub struct Sealer {
     pub(super) cluster: Part,
     pub(super) control: Part,
+    /// The next control key, if the one in use is stolen.
+    successor: Option<Part>,
     pub(super) entropy: Arc<dyn Entropy>,
     key: Key,
     known: Known,
@@ -258,7 +266,12 @@ impl Sealer {
         hex::encode(&self.control.seal(&*self.entropy, at.as_bytes(), secret))
     }
 
-    /// The key that seals session tokens and wraps the keys of encrypted backups.
+    /// The key that seals session tokens. A stolen key proves no session, even while it is still in use.
+    pub(crate) fn session_key(&self) -> &Part {
+        self.successor.as_ref().unwrap_or(&self.control)
+    }
+
+    /// The key that seals secrets, and wraps the keys of encrypted backups.
     pub fn control_key(&self) -> &Part {
         &self.control
     }
@@ -390,8 +403,17 @@ impl Keychain {
         let part = |id| keyring.find(id).cloned();
         let (key, entropy) = (KEYRING.key(&[])?, self.inner.runtime.entropy.clone());
         let in_use = part(known.in_use.cluster).zip(part(known.in_use.control));
-        let sealer =
-            |(cluster, control)| Sealer { cluster, control, entropy, key, known, revision };
+        let next = known.next.filter(|_| keyring.knows_as_stolen(known.in_use.control));
+        let successor = next.and_then(|next| part(next.control));
+        let sealer = |(cluster, control)| Sealer {
+            cluster,
+            control,
+            successor,
+            entropy,
+            key,
+            known,
+            revision,
+        };
         Ok(in_use.map(sealer))
     }
 
@@ -438,7 +460,10 @@ impl Keychain {
         match kind {
             RotationKind::Routine if !known.former.is_empty() => Err(RotationError::UnderWay),
             RotationKind::AfterTheft if !formats::is_format_5(&*self.inner.kv).await? => {
-                Err(RotationError::NeedsFormat5)
+                Err(match self.uses_stolen_keys() {
+                    true => RotationError::StolenInFormat4,
+                    false => RotationError::NeedsFormat5,
+                })
             }
             kind => Ok(kind),
         }
@@ -513,7 +538,9 @@ impl Keychain {
     /// Whether a session token that `key` has sealed is still good after the rotations since. It reads no record.
     pub(crate) fn honours_session(&self, key: KeyId, expires_at: UnixMillis) -> bool {
         let retired = self.inner.retired.read();
-        !retired.is_exposed(key) && retired.honours(key, expires_at)
+        // The record may be a restored one, or the new keys may wait for the operator.
+        let is_stolen = self.keyring().is_some_and(|keyring| keyring.knows_as_stolen(key));
+        !is_stolen && !retired.is_exposed(key) && retired.honours(key, expires_at)
     }
 
     /// Whether the keyring knows the keys in use as stolen: their replacement is under way, or a restore has undone it. It
@@ -544,11 +571,20 @@ impl Keychain {
     /// theft. A service mixes them into a signing key that a thief may have read from its record. It reads no record.
     pub fn keys_since_theft(&self) -> Option<Vec<Part>> {
         let retired = self.inner.retired.read();
-        let (pairs, _) = retired.last_theft.as_ref()?.unexposed.as_chunks();
+        let unexposed = match &retired.last_theft {
+            Some(theft) => &theft.unexposed[..],
+            None if self.knows_as_stolen(retired.in_use) => &[],
+            None => return None,
+        };
+        let (pairs, _) = unexposed.as_chunks();
         let used = pairs.iter().rev().map(|[_cluster, control]| *control);
         let ids = used.chain(retired.next.map(|next| next.control));
         let keyring = self.keyring();
-        Some(ids.filter_map(|id| keyring.as_ref()?.find(id).cloned()).collect())
+        let unless_stolen = |id| {
+            let keyring = keyring.as_ref().filter(|keyring| !keyring.knows_as_stolen(id))?;
+            keyring.find(id).cloned()
+        };
+        Some(ids.filter_map(unless_stolen).collect())
     }
 
     /// Every machine's keyring worker calls this every few seconds, which keeps [`RetiredKeys`] current.

@@ -195,6 +195,28 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn stolen_keys_prove_nothing_even_while_they_are_in_use() {
+        let [one, _] = cluster(5).await;
+        let stolen = keyring(&one);
+        let renewed = stolen.renewed_after_theft(&*one.inner.runtime.entropy);
+        let fresh = renewed.newest(Purpose::Control).id();
+        let signing =
+            || Vec::from_iter(one.keys_since_theft().iter().flatten().map(keys::Part::id));
+        // As after a restore.
+        assert!(one.adopt(renewed.clone()).await.expect("answers"));
+        assert!(stolen.ids().all(|id| !one.honours_session(id, SOON)));
+        assert!(one.keys_since_theft().is_some_and(|keys| keys.is_empty()));
+
+        one.announce(renewed, Routine).await.expect("announced");
+        let sealer = one.sealer().await.expect("answers").expect("a sealer");
+        assert_eq!(sealer.session_key().id(), fresh);
+        assert!(one.honours_session(fresh, SOON));
+        assert_eq!(signing(), [fresh]);
+        use_next(&one).await;
+        assert_eq!(one.key_generation(), KeyGeneration(1));
+    }
+
+    #[tokio::test]
     async fn a_routine_rotation_that_replaces_an_announced_one_keeps_its_reason() {
         let [one, _] = cluster(5).await;
         for generation in [1, 2] {

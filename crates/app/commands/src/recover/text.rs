@@ -33,14 +33,21 @@ pub(super) fn founded(founded: &Founded, store: &StoreArgs, keyring: Option<&Pat
             .to_owned(),
     });
     lines.extend(founded.put_aside.iter().map(|dir| format!("Files of a former machine: {dir}")));
+    lines.extend(keyring.map(|file| {
+        format!(
+            "The server keeps its keyring in {}, and rewrites that file. If that is your saved copy, copy it elsewhere, \
+             and give the server the new path.",
+            file.display()
+        )
+    }));
     lines.push(next_steps(store, keyring));
     lines.join("\n") + "\n"
 }
 
 pub(super) fn already_founded(place: &StorePlace, store: &StoreArgs) -> String {
     format!(
-        "This machine has been recovered from this backup already, so nothing was changed. To begin again, and lose what \
-         was written since, delete {}.\n{}",
+        "This machine has been recovered from this backup already, so nothing was changed. If that run had --keyring, \
+         the server needs it too. To begin again, and lose what was written since, delete {}.\n{}",
         RecoveryNote::path(place).display(),
         next_steps(store, None)
     )

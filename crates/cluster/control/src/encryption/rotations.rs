@@ -150,6 +150,11 @@ fn describe(progress: &KeyringProgress) -> String {
             "waits until your saved copy has the new keys: run `undercroft key save FILE`"
                 .to_owned()
         }
+        KeyringProgress::Undone => {
+            "keys from before a theft are in use again. Their replacement begins within seconds, or `undercroft status` \
+            says why not"
+                .to_owned()
+        }
         KeyringProgress::Resealing => "records under the old keys are being resealed".to_owned(),
     }
 }

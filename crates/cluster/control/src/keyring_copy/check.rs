@@ -17,7 +17,7 @@ const STALE: &str = "the keyring has changed since it was saved, and the saved c
 const UNSAVED: &str = "no saved copy of the keyring is on record, and no object can be read without the keyring: run \
     `undercroft key save FILE`";
 const ROTATED: &str = "the keyring was rotated, so a copy from before does not open the data: run `undercroft key save \
-    FILE`";
+    FILE` again";
 const STOLEN: &str = "keys from before `key rotate --all` are in use, because that rotation has just begun or a restore \
     has undone it. The server replaces them: `undercroft key rotations` says what it waits for";
 const SPREADING: &str = "the keyring's rotation waits until every serving machine has the new keys: `undercroft key \
@@ -68,7 +68,10 @@ impl HealthCheck for KeyringCheck {
         found.problems.extend(keychain.uses_stolen_keys().then(|| STOLEN.to_owned()));
         if let Some(keyring) = keychain.keyring().filter(|_| is_current.is_none()) {
             let note = if keyring.ids().count() > FIRST_KEYS { ROTATED } else { UNSAVED };
-            found.notes.push(note.to_owned());
+            // After a restore the server has drawn these keys by itself, and the operator believes the former copy good.
+            let follows_theft = keyring.ids().any(|id| keyring.knows_as_stolen(id));
+            let list = if follows_theft { &mut found.problems } else { &mut found.notes };
+            list.push(note.to_owned());
         }
         if self.files.is_own() {
             found.notes.extend(self.own_file_note(is_saved));

@@ -86,6 +86,12 @@ pub enum KeyringCopyError {
          `undercroft key save FILE`"
     )]
     Stale,
+    /// The cluster was recovered with an older copy.
+    #[error(
+        "this copy is from after a theft, and the cluster uses keys from before it. The server now replaces those, which \
+         makes this copy stale: save a new one with `undercroft key save FILE`"
+    )]
+    ShowsTheft,
     /// The machine's disks do not take it.
     #[error(transparent)]
     Unstored(anyhow::Error),
@@ -104,7 +110,9 @@ impl OperationError for KeyringCopyError {
     fn kind(&self) -> ErrorKind {
         match self {
             Self::NoKeyring | Self::Unstored(_) => ErrorKind::Unavailable,
-            Self::InStore(_) | Self::Malformed(_) | Self::Stale => ErrorKind::Invalid,
+            Self::InStore(_) | Self::Malformed(_) | Self::Stale | Self::ShowsTheft => {
+                ErrorKind::Invalid
+            }
             Self::Store(error) => error.kind(),
         }
     }
@@ -131,6 +139,9 @@ impl Operation for ConfirmKeyringCopy {
         let keys = control.keyring.keychain.needed_keys().await?;
         if !keys.iter().all(|id| copy.shares(&original, *id)) {
             return Err(KeyringCopyError::Stale);
+        }
+        if control.keyring.learn_of_theft(&copy).await.map_err(KeyringCopyError::Unstored)? {
+            return Err(KeyringCopyError::ShowsTheft);
         }
         let is_recorded = tenancy::formats::is_format_3(&*control.kv).await?;
         if is_recorded {

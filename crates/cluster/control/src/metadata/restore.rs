@@ -341,8 +341,8 @@ pub(super) fn notice(made_at: UnixMillis, now: UnixMillis) -> String {
         "This backup was made on {} ({}). The restore undoes every later change.\n\
          Access keys, users, policies and join tokens that you revoked since then become valid again, and disabled KMS \
          keys are enabled: revoke them again before you let clients in, and check `undercroft node list` for machines that you removed.\n\
-         The keys of that time come into use again. If the keyring knows of a later theft, the server replaces them again, and \
-         `undercroft status` asks you to save it.",
+         The keys of that time come into use again. After a later theft, the server replaces them if its keyring is from \
+         after that theft; otherwise repeat `undercroft key rotate --all`.",
         date.as_deref().unwrap_or("an invalid date"),
         age.as_deref().unwrap_or("ahead of this machine's clock")
     )

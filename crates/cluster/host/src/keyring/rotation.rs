@@ -89,6 +89,8 @@ pub enum KeyringProgress {
     MissingOn(Vec<NodeId>),
     /// Shares hold the keyring, and the operator's copy lacks the new keys.
     Unsaved,
+    /// Keys from before a theft are in use, and their replacement has not begun.
+    Undone,
     /// Records under the old keys are being resealed.
     Resealing,
 }
@@ -176,6 +178,7 @@ impl KeyringRotation {
     #[runtime::boxed]
     pub async fn progress(&self) -> Result<Option<KeyringProgress>, KvError> {
         Ok(match self.keychain.stage().await? {
+            _ if self.keychain.needs_rotation_after_theft() => Some(KeyringProgress::Undone),
             Stage::Settled => None,
             Stage::Spreading(_) if !self.keychain.is_current().await? => {
                 Some(KeyringProgress::MissingHere)
@@ -219,6 +222,21 @@ impl KeyringRotation {
             self.files.keep(own.map_or(keyring.clone(), |own| keyring.with_keys_of(&own))).await?;
         }
         Ok(self.keychain.is_current().await?)
+    }
+
+    /// Takes the keys of an operator's `copy` if only that shows the keys in use to be stolen, and returns whether it does.
+    /// That follows a recovery with an older copy.
+    ///
+    /// # Errors
+    /// When the keyring cannot be stored, or the store does not answer.
+    #[runtime::boxed]
+    pub async fn learn_of_theft(&self, copy: &Keyring) -> anyhow::Result<bool> {
+        let _turn = self.turn.lock().await;
+        let Some(own) = self.keychain.keyring() else { return Ok(false) };
+        if !own.ids().filter(|id| !own.knows_as_stolen(*id)).any(|id| copy.knows_as_stolen(id)) {
+            return Ok(false);
+        }
+        self.files.keep(copy.with_keys_of(&own)).await
     }
 
     /// Asks the other machines for a missing keyring at once, so that a new machine has it before it serves.

@@ -180,7 +180,12 @@ def one_of_three(folder: Path) -> None:
     assert_opens_nothing(loot(folder / "thief", stolen.drives), cluster.backup.file, keyring)
 
     operator = others[0]
-    operator.ask("node", "stolen", stolen_id, "--save", cluster.new_file("keyring"))
+    # A wrong id must not stop the cluster.
+    eventually(lambda: expect(any(it["state"] == "down" for it in operator.status()["metadata"]["members"]), "none is down"))
+    for machine, words in zip(others, ("is this machine", "no majority without it"), strict=True):
+        refused(operator, words, "node", "stolen", cluster.node_id(machine), "--save", folder / "unsaved")
+    later_keyring = cluster.new_file("keyring")
+    operator.ask("node", "stolen", stolen_id, "--save", later_keyring)
     stolen.spawn()
     assert stolen.process and stolen.process.wait(120) != 0 and "or banned" in stolen.said()
     assert "unlocked" not in stolen.said()
@@ -197,6 +202,17 @@ def one_of_three(folder: Path) -> None:
     eventually(has_new_keys)
     refused(operator, "stale", "key", "save", "--existing", keyring)
     cluster.ledger.verify(operator)
+
+    # A site that is rebuilt with the stolen keyring learns of the theft from the later copy.
+    cluster.kill_all()
+    rebuilt = Machine(folder / "rebuilt", 1, set(), "")
+    MACHINES.append(rebuilt)
+    rebuilt.attempt("recover", cluster.backup.file, "--saved-keyring", keyring, "--yes")
+    rebuilt.start()
+    refused(rebuilt, "from after a theft", "key", "save", "--existing", later_keyring)
+    await_status(rebuilt, "key save FILE")
+    rebuilt.ask("key", "save", cluster.new_file("keyring"))
+    eventually(lambda: expect(rebuilt.ask("key", "exposed")["new_keys_at_ms"], "the stolen keys are in use"))
 
 
 def absent_machines(folder: Path) -> None:
