@@ -96,10 +96,11 @@ def rotate() -> None:
         assert refusal(session) is None and status_of(ticket) == 200
 
         run("key rotate --all")
-        eventually(lambda: expect(refusal(session) == "ExpiredToken", "the session goes on"))
+        assert refusal(session) == "ExpiredToken"
         assert status_of(ticket) == 403
         assert refusal(new_session()) is None and status_of(new_ticket(arn)) == 200
         function.shutdown()
+    eventually(lambda: expect(run("key exposed")["new_keys_at_ms"], "the new keys are not in use"))
     store("new")
     eventually(lambda: expect(not run("key rotations"), "the rotation goes on"))
 
