@@ -9,7 +9,7 @@ pub use membership::nodes::NodeState;
 use membership::nodes::{self, Node, Role};
 use membership::{tokens, version};
 use objects::Leaving;
-use placement::DriveRole;
+use placement::{Drive, DriveRole};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use types::{DriveId, ErrorKind, NodeId, UnixMillis};
@@ -164,9 +164,9 @@ pub enum NodesError {
     StolenItself(NodeId),
     /// Without a quorum, no command could lift the ban.
     #[error(
-        "machine {0} is online, and the metadata has no majority without it, so its ban would stop the cluster until a \
-         restore. Nothing was changed: check the id in `undercroft node list`, and start the machines that are offline. \
-         `undercroft node ban {0}` bans it all the same"
+        "the machines that answer now have no majority of the metadata without {0}, so its ban could stop the cluster \
+         until a restore. Nothing was changed: check the id in `undercroft node list`, start the machines that are \
+         offline, and try again. `undercroft node ban {0}` bans it all the same"
     )]
     StolenHasQuorum(NodeId),
     /// The node is shut out, but its writer sessions remain open.
@@ -293,11 +293,15 @@ impl Operation for VetStolenNode {
         if control.membership()?.id == id {
             return Err(NodesError::StolenItself(id));
         }
-        let status = control.kv.status().await?;
-        let drives = drives_of(control, id).await?;
-        let has_quorum = quorum::depends_on(&status, &layout::stored(control).await?, &drives);
-        // The ban of an offline machine takes no vote away, so the answers of the peers matter only now.
-        match has_quorum && control.node_statuses().await.contains_key(&id) {
+        if !nodes::get(&control.membership()?.records, id).await?.state.is_trusted() {
+            return Ok(());
+        }
+        // The store counts a dead replica as running for some seconds, so each machine must answer now.
+        let (status, answering) = tokio::join!(control.kv.status(), control.node_statuses());
+        let layout = layout::stored(control).await?;
+        let goes = |drive: &&Drive| drive.node == id || !answering.contains_key(&drive.node);
+        let going: Vec<_> = layout.drives.iter().filter(goes).map(|drive| drive.id).collect();
+        match quorum::depends_on(&status?, &layout, &going) {
             true => Err(NodesError::StolenHasQuorum(id)),
             false => Ok(()),
         }

@@ -181,8 +181,7 @@ def one_of_three(folder: Path) -> None:
 
     operator = others[0]
     # A wrong id must not stop the cluster.
-    eventually(lambda: expect(any(it["state"] == "down" for it in operator.status()["metadata"]["members"]), "none is down"))
-    for machine, words in zip(others, ("is this machine", "no majority without it"), strict=True):
+    for machine, words in zip(others, ("is this machine", "no majority of the metadata without"), strict=True):
         refused(operator, words, "node", "stolen", cluster.node_id(machine), "--save", folder / "unsaved")
     later_keyring = cluster.new_file("keyring")
     operator.ask("node", "stolen", stolen_id, "--save", later_keyring)
