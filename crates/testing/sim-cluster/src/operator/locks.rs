@@ -13,6 +13,9 @@ const UNATTENDED: &str = "a cluster with two holders unlocks by itself";
 /// A locked cluster has elected its leader and asked all holders by then.
 const LOCKED_TIME: Duration = Duration::from_secs(12);
 
+/// A start has read its drives by then, and the service manager has not repeated it yet.
+const REFUSAL_TIME: Duration = Duration::from_secs(2);
+
 /// The share files of one holder.
 struct HolderFiles {
     server: Rc<Server>,
@@ -45,6 +48,14 @@ impl Operator<'_> {
         }
         self.site.timeline.count("all machines start after a permitted loss");
         self.start_cold(|| {});
+        if let Some(drive) = self.rotten_drive() {
+            // A bit that has flipped in a drive's identity makes it foreign, and the start asks to leave it out.
+            self.site.sleep(REFUSAL_TIME).await;
+            let refusal = self.site.owner(&drive).refusal().unwrap_or_default();
+            if refusal.contains(&format!("{drive} is a drive of another cluster")) {
+                self.replace_rotten_drive().await?;
+            }
+        }
         // A machine that has lost its only drive cannot start.
         self.demand_service(UNATTENDED, ServiceDemand::Any).await
     }
