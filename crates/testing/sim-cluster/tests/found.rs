@@ -298,3 +298,13 @@ fn a_machine_starts_although_its_removed_replica_has_only_a_part_of_a_restore() 
 fn the_server_reopens_a_drive_that_is_remounted_between_two_probes() {
     replay_pair(14826);
 }
+
+#[test]
+fn shares_end_on_a_machine_whose_first_drive_was_removed() {
+    replay_with(402065, &["--shares=always"]);
+}
+
+#[test]
+fn machines_that_repeat_a_rotation_at_once_leave_no_keyring_in_plain() {
+    replay_with(402131, &["--shares=always"]);
+}

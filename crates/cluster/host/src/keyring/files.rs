@@ -18,7 +18,7 @@ use types::{DriveId, ErrorKind, NodeId};
 
 use super::copies::{DriveList, KeyringCopies};
 use super::places;
-use super::shares::{HomePlace, MachineShares, ShareHoldings, SharePlaces};
+use super::shares::{HomePlace, MachineShares, SHARES, ShareHoldings, SharePlaces};
 use super::traces::KeyringTraces;
 use crate::holders::CopyHolders;
 use crate::home::{KEYRING, MARKER, MachineFiles};
@@ -388,7 +388,9 @@ impl KeyringFiles {
         let mut path = self.path.clone();
         if self.home_of_file().is_some_and(|home| !exists(&home.path(MARKER))) {
             self.written_at.store(0, Ordering::Relaxed);
-            let copy = self.copies.paths().into_iter().find(|copy| exists(copy));
+            // Either file shows that its drive is mounted. Shares have erased the copies.
+            let is_usable = |copy: &PathBuf| exists(copy) || exists(&copy.with_file_name(SHARES));
+            let copy = self.copies.paths().into_iter().find(is_usable);
             path =
                 copy.ok_or_else(|| anyhow::anyhow!("{} and its copies are away", path.display()))?;
         }

@@ -218,10 +218,18 @@ impl KeyringRotation {
     pub async fn take_saved(&self, keyring: Keyring) -> anyhow::Result<bool> {
         let _turn = self.turn.lock().await;
         if !self.keychain.is_current().await? {
-            let own = self.keychain.keyring();
-            self.files.keep(own.map_or(keyring.clone(), |own| keyring.with_keys_of(&own))).await?;
+            self.files.keep(self.with_own_keys(keyring)).await?;
         }
         Ok(self.keychain.is_current().await?)
+    }
+
+    /// A keyring that replaces this machine's keeps its keys, such as those of a rotation that another machine's has
+    /// overtaken. The file would otherwise be put aside, and stay there in plain.
+    fn with_own_keys(&self, keyring: Keyring) -> Keyring {
+        match self.keychain.keyring() {
+            Some(own) => keyring.with_keys_of(&own),
+            None => keyring,
+        }
     }
 
     /// Takes the keys of an operator's `copy` if only that shows the keys in use to be stolen, and returns whether it does.
@@ -263,7 +271,7 @@ impl KeyringRotation {
             let of_others = self.others.keyrings().await.into_values();
             let of_others = of_others.filter_map(|text| Keyring::parse(&text).ok());
             for keyring in here.into_iter().chain(of_others) {
-                if files.keep(keyring).await? && keychain.is_current().await? {
+                if files.keep(self.with_own_keys(keyring)).await? && keychain.is_current().await? {
                     break;
                 }
             }
@@ -627,6 +635,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[allow(clippy::disallowed_methods, reason = "a test lists files")]
     async fn the_keyring_gets_new_keys_when_every_machine_has_them() {
         let bed = Bed::new();
         let [first, second, third] = ALL;
@@ -658,6 +667,12 @@ mod tests {
         for machine in [&one, &two] {
             machine.custodian.look().await.expect("it asks");
             assert!(machine.custodian.keychain.is_current().await.expect("answers"));
+        }
+        for node in [first, second] {
+            let folder = bed.file(node).with_file_name("");
+            let names = std::fs::read_dir(folder).expect("a directory");
+            let names = format!("{:?}", Vec::from_iter(names));
+            assert!(!names.contains("put-aside"), "{names}");
         }
         one.custodian.go_on().await.expect("it waits");
         let progress = one.custodian.progress().await.expect("answers");
