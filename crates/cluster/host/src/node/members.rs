@@ -1,6 +1,7 @@
 //! Applies the records of nodes to this machine: whom it calls, whom it admits, and by which keys.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use kv::KvError;
 use membership::nodes::{self, Node as Recorded, NodeKeys, RememberedTrust};
@@ -9,6 +10,10 @@ use net::{Fingerprint, Identity, NodeAddress};
 use types::{NodeId, UnixMillis};
 
 use super::Node;
+
+/// The others read the records every second.
+const ADMISSION_TIME: Duration = Duration::from_millis(2500);
+const ADMISSION_POLL: Duration = Duration::from_millis(100);
 
 /// The members that the records name, corrected by what this machine remembers.
 pub(crate) struct FollowedMembers {
@@ -111,6 +116,19 @@ impl Node {
             Default::default()
         };
         Ok(FollowedMembers { nodes, shut_out, certificate_ends, trust })
+    }
+
+    /// Waits until the peers answer this new member. Each refuses it until it has read the new record, which would fail the
+    /// first requests here. A peer that is offline only costs the whole wait.
+    pub(super) async fn await_admission(&self) {
+        let clock = &*self.runtime.clock;
+        let admitted = async {
+            while self.peer_statuses(ADMISSION_TIME).await.len() < self.directory.addresses().len()
+            {
+                clock.sleep(ADMISSION_POLL).await;
+            }
+        };
+        runtime::timeout(clock, ADMISSION_TIME, admitted).await;
     }
 
     /// Call this before awaiting the request: a thief could hold that back until the stolen key has been replaced.

@@ -341,6 +341,10 @@ impl Node {
             secret: join_secret,
             key_shares,
         }));
+        // Last, so that machines which join at once answer each other.
+        if known.state == NodeState::Joining {
+            self.await_admission().await;
+        }
         Ok(invitations)
     }
 
