@@ -308,3 +308,8 @@ fn shares_end_on_a_machine_whose_first_drive_was_removed() {
 fn machines_that_repeat_a_rotation_at_once_leave_no_keyring_in_plain() {
     replay_with(402131, &["--shares=always"]);
 }
+
+#[test]
+fn a_rotation_that_fails_on_a_full_store_leaves_no_keyring_in_plain() {
+    replay_with(404418, &["--shares=always"]);
+}

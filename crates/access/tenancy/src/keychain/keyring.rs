@@ -469,6 +469,11 @@ impl Keychain {
         }
     }
 
+    /// Uses `renewed`, which is this process's keyring with new keys, before any record names them.
+    pub fn hold(&self, renewed: Keyring) {
+        self.inner.keyring.send_replace(Some(Arc::new(renewed)));
+    }
+
     /// Names the newest keys of this keyring as those that are to be used, and uses it here: it must be durable before. Others that were named and
     /// are not in use yet are forgotten.
     ///

@@ -151,7 +151,7 @@ fn describe(progress: &KeyringProgress) -> String {
                 .to_owned()
         }
         KeyringProgress::Undone => {
-            "keys from before a theft are in use again. Their replacement begins within seconds, or `undercroft status` \
+            "keys from before a theft are in use. Their replacement begins within seconds, or `undercroft status` \
             says why not"
                 .to_owned()
         }

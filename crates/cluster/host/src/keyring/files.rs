@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bucket_keys::BucketKeys;
 use key_shares::{Holder, SHARES_NEEDED};
-use keys::Keyring;
+use keys::{KeyId, Keyring, Purpose};
 use membership::nodes::KeyCustody;
 use placement::Layout;
 use runtime::Runtime;
@@ -39,6 +39,8 @@ pub struct KeyringFiles {
     home: Option<MachineFiles>,
     /// [`MachineFiles::home_arrivals`] when the file was last known to be current.
     written_at: AtomicU64,
+    /// The control key of this process's last rotation, until its announcement has succeeded.
+    unannounced: parking_lot::Mutex<Option<KeyId>>,
 }
 
 /// A rotation of the keyring did not start.
@@ -86,6 +88,7 @@ impl KeyringFiles {
             runtime,
             home: None,
             written_at: AtomicU64::new(0),
+            unannounced: parking_lot::Mutex::default(),
         }
     }
 
@@ -404,7 +407,7 @@ impl KeyringFiles {
     /// Creates new keys, stores them, and announces them as the next ones.
     ///
     /// # Errors
-    /// When another rotation is under way, or the file cannot be written. Nothing has changed then.
+    /// When another rotation is under way, or the file or the record cannot be written. The keys in use stay then.
     pub(super) async fn renew(&self, kind: RotationKind) -> Result<(), RenewError> {
         let keychain = self.keychain();
         let keyring = keychain.keyring().ok_or(RotationError::NoKeyring)?;
@@ -415,8 +418,27 @@ impl KeyringFiles {
             RotationKind::AfterTheft => keyring.renewed_after_theft(entropy),
         };
         self.store(&renewed).await.map_err(RenewError::File)?;
-        keychain.announce(renewed, kind).await?;
+        // Now, because the announcement may fail or be dropped. Shares never erase a file with keys that the process lacks.
+        keychain.hold(renewed.clone());
+        self.announce(renewed, kind).await
+    }
+
+    /// Repeats a rotation after a theft. It reuses the keys of a failed announcement, or each attempt would grow the keyring.
+    pub(super) async fn renew_stolen(&self) -> Result<(), RenewError> {
+        let keyring = self.keychain().keyring().ok_or(RotationError::NoKeyring)?;
+        let unannounced = *self.unannounced.lock();
+        match unannounced == Some(keyring.newest(Purpose::Control).id()) {
+            true => self.announce(Keyring::clone(&keyring), RotationKind::AfterTheft).await,
+            false => self.renew(RotationKind::AfterTheft).await,
+        }
+    }
+
+    async fn announce(&self, renewed: Keyring, kind: RotationKind) -> Result<(), RenewError> {
+        *self.unannounced.lock() = Some(renewed.newest(Purpose::Control).id());
+        let announced = self.keychain().announce(renewed, kind).await;
         self.spread().await;
+        announced?;
+        *self.unannounced.lock() = None;
         Ok(())
     }
 }

@@ -293,7 +293,7 @@ impl KeyringRotation {
         Ok(())
     }
 
-    /// Repeats a rotation after a theft that a restore has undone, or that a crash has ended before its announcement.
+    /// Repeats a rotation after a theft that a restore has undone, or whose announcement has failed.
     /// Every machine looks, because one that was off since the theft does not know of it.
     pub(super) async fn replace_stolen_keys(&self) -> anyhow::Result<()> {
         let _turn = self.turn.lock().await;
@@ -303,7 +303,7 @@ impl KeyringRotation {
             && keychain.is_current().await?
             && keychain.needs_rotation_after_theft();
         if is_due {
-            let renewed = self.files.renew(RotationKind::AfterTheft).await;
+            let renewed = self.files.renew_stolen().await;
             renewed.context("keys from before a theft are in use, and cannot be replaced")?;
             tracing::warn!(
                 "keys from before a theft are in use, as after a restore, so the keyring gets new keys again"

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bucket_keys::{BucketKeys, KeySources};
 use key_shares::FileContent;
@@ -27,6 +27,8 @@ const NODE: NodeId = NodeId::new(1);
 struct Server {
     keyring: KeyringRotation,
     writer: BatchIds,
+    /// While it is set, the store refuses each commit.
+    is_fenced: Arc<AtomicBool>,
     dir: tempfile::TempDir,
     drives: TestDrives,
     /// The drives of the layout.
@@ -41,8 +43,12 @@ impl Server {
         let session = SessionId::new(1);
         kv.open_session(session, "test", UnixMillis(0)).await.expect("it opens");
         let sequence = AtomicU64::new(1);
-        let next = move || BatchId { session, sequence: sequence.fetch_add(1, Ordering::Relaxed) };
-        let writer: BatchIds = Arc::new(next);
+        let is_fenced = Arc::new(AtomicBool::new(false));
+        let fence = is_fenced.clone();
+        let writer: BatchIds = Arc::new(move || {
+            let session = if fence.load(Ordering::Relaxed) { SessionId::new(2) } else { session };
+            BatchId { session, sequence: sequence.fetch_add(1, Ordering::Relaxed) }
+        });
         let mut batch = Batch::default();
         version::create(&mut batch, version::SPEAKS, UnixMillis(0)).expect("a record");
         commit_known(&*kv, writer(), batch).await.expect("answers");
@@ -66,8 +72,15 @@ impl Server {
         let secrets = secrets.await.expect("it opens");
         let records = Records::new(kv.clone(), runtime.clone(), writer.clone());
         let keyring = KeyringRotation::new(secrets, records, kv, runtime, Box::new(Alone));
-        let mut server =
-            Self { keyring, writer, dir, drives, members: BTreeSet::new(), next_drive: 0 };
+        let mut server = Self {
+            keyring,
+            writer,
+            is_fenced,
+            dir,
+            drives,
+            members: BTreeSet::new(),
+            next_drive: 0,
+        };
         for _ in 0..drive_count {
             server.add_drive().await;
         }
@@ -223,6 +236,29 @@ async fn new_keys_wait_for_the_saved_copy() {
     server.save().await;
     server.keyring.go_on().await.expect("it goes on");
     assert_eq!(server.keyring.progress().await.expect("answers"), Some(KeyringProgress::Resealing));
+}
+
+#[tokio::test]
+async fn a_failed_announcement_leaves_no_keyring_in_plain() {
+    for kind in [RotationKind::Routine, RotationKind::AfterTheft] {
+        let server = Server::new(3).await;
+        server.is_fenced.store(true, Ordering::Relaxed);
+        server.keyring.renew(kind).await.expect_err("the store refuses");
+        for _ in 0..3 {
+            let repeated = server.keyring.replace_stolen_keys().await;
+            assert_eq!(repeated.is_err(), kind == RotationKind::AfterTheft, "{repeated:?}");
+        }
+        server.is_fenced.store(false, Ordering::Relaxed);
+        server.keyring.replace_stolen_keys().await.expect("it looks");
+        assert_eq!(server.current().ids().count(), 4);
+
+        server.save().await;
+        server.keyring.go_on().await.expect("it goes on");
+        server.settle().await;
+        assert!(server.progress().await.is_complete());
+        assert!(!server.keyring.keychain.uses_stolen_keys());
+        assert!((0..3).all(|drive| !server.reveals_key(drive)));
+    }
 }
 
 #[tokio::test]
