@@ -19,6 +19,7 @@ use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, watch};
 
 use super::handshake::handshake;
+use super::repoll::repolled;
 use super::stalled::IdleIo;
 use super::transport::Transport;
 use super::{BoxError, HYPER_MAX_HEADERS, Limits, TlsFacts, http2};
@@ -110,7 +111,7 @@ impl ConnectionServer {
         let mut connection = pin!(builder.serve_connection(TokioIo::new(transport), service));
         tokio::select! {
             biased;
-            ended = connection.as_mut() => return Ok(ended?),
+            ended = repolled(connection.as_mut()) => return Ok(ended?),
             () = self.retirement() => {}
         }
         connection.as_mut().graceful_shutdown();

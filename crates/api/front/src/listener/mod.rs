@@ -6,6 +6,7 @@
 mod connection;
 mod handshake;
 mod http2;
+mod repoll;
 mod stalled;
 mod stream_watch;
 mod tls_facts;
