@@ -26,10 +26,10 @@ pub(crate) struct BenchTablesArgs {
     /// The run deletes it afterwards unless you give --keep.
     #[arg(long, value_name = "NAME", default_value = "undercroft-bench")]
     table: String,
-    /// Operation: put, get, query, index, scan or count.
+    /// Operation: put, get, query, index, scan, count or transact.
     ///
     /// `query`, `index` and `scan` read 100 items from a partition, a global index and the table. `count` updates one
-    /// item from all connections.
+    /// item from all connections, and `transact` writes two new items at once.
     #[arg(long, value_name = "OPERATION")]
     op: TablesOperation,
     /// Approximate size of each item.

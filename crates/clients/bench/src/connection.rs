@@ -16,6 +16,8 @@ use crate::{Credentials, Endpoint, Failure};
 
 /// Most bytes kept of a reply that is read into memory; a page of a listing is well below.
 const REPLY_MAX_BYTES: usize = 16 << 20;
+/// DynamoDB tells its protocols apart by this.
+const TABLES_CONTENT_TYPE: &str = "application/x-amz-json-1.0";
 
 /// A request, before it is signed.
 #[derive(Default)]
@@ -166,7 +168,9 @@ impl Connection {
             (_, false) => UNSIGNED_PAYLOAD.to_owned(),
         };
         let token = self.credentials.session_token.as_deref();
-        let mut headers = vec![("host", self.authority.as_str())];
+        let mut headers = Vec::new();
+        headers.extend(call.target.as_ref().map(|_| ("content-type", TABLES_CONTENT_TYPE)));
+        headers.push(("host", self.authority.as_str()));
         headers.extend(call.range.as_deref().map(|range| ("range", range)));
         headers.extend([("x-amz-content-sha256", hash.as_str()), ("x-amz-date", &self.key.stamp)]);
         headers.extend(token.map(|token| ("x-amz-security-token", token)));

@@ -31,6 +31,9 @@ const SEGMENTS_MAX: u64 = 1_000_000;
 const BATCH: u64 = 25;
 /// How often a request of the preparation is tried.
 const TRIES: u32 = 5;
+/// A new table is described this often until it is active, for at most [`ACTIVE_WAIT_MAX`].
+const DESCRIBE_EVERY: Duration = Duration::from_millis(200);
+const ACTIVE_WAIT_MAX: Duration = Duration::from_secs(120);
 
 /// One measurement of one endpoint.
 #[derive(Clone, Debug)]
@@ -101,25 +104,32 @@ pub enum TablesOperation {
     Scan,
     /// UpdateItem that adds one to one item, from all connections.
     Count,
+    /// TransactWriteItems of two new items.
+    Transact,
 }
 
 impl TablesOperation {
     /// All of them, with their names.
-    pub const ALL: [(&'static str, Self); 6] = [
+    pub const ALL: [(&'static str, Self); 7] = [
         ("put", Self::Put),
         ("get", Self::Get),
         ("query", Self::Query),
         ("index", Self::Index),
         ("scan", Self::Scan),
         ("count", Self::Count),
+        ("transact", Self::Transact),
     ];
+
+    fn reads(self) -> bool {
+        matches!(self, Self::Get | Self::Query | Self::Index | Self::Scan)
+    }
 }
 
 impl FromStr for TablesOperation {
     type Err = InvalidText;
 
     fn from_str(text: &str) -> Result<Self, InvalidText> {
-        named(&Self::ALL, text, "one of put, get, query, index, scan, count")
+        named(&Self::ALL, text, "one of put, get, query, index, scan, count, transact")
     }
 }
 
@@ -207,7 +217,7 @@ pub async fn run_tables(
     let endpoint = config.endpoint.clone();
     connected.map_err(|source| BenchError::Connect { endpoint, source })?;
     if !config.prepared {
-        let made = ask(&mut connection, "CreateTable", shared.schema().to_string()).await;
+        let made = make_table(&mut connection, &shared).await;
         made.map_err(|failure| BenchError::Prepare { what: "make the table", failure })?;
     }
     let outcome = match prepare(&shared, progress).await {
@@ -269,6 +279,10 @@ impl Shared {
         }
     }
 
+    fn new_key(&self, number: u64) -> String {
+        Self::key(format_args!("{:016x}-{number}", self.run), 0)
+    }
+
     fn item(&self, key: &str) -> String {
         let padding = &self.padding;
         format!(r#"{{{key},"data":{{"S":"{padding}"}}}}"#)
@@ -283,7 +297,7 @@ impl Shared {
                 let item = self.item(&match self.config.fill_from {
                     Some(_) if number >= self.config.items => return None,
                     Some(_) => self.prepared_key(number),
-                    None => Self::key(format_args!("{:016x}-{number}", self.run), 0),
+                    None => self.new_key(number),
                 });
                 ("PutItem", format!(r#"{{"TableName":{table},"Item":{item}}}"#))
             }
@@ -321,25 +335,53 @@ impl Shared {
                     format!(r#"{{"TableName":{table},"Key":{{{key}}},{update},{values}}}"#),
                 )
             }
+            TablesOperation::Transact => {
+                let number = self.next.fetch_add(2, Ordering::Relaxed);
+                let [first, second] = [number, number + 1].map(|number| {
+                    let item = self.item(&self.new_key(number));
+                    format!(r#"{{"Put":{{"TableName":{table},"Item":{item}}}}}"#)
+                });
+                ("TransactWriteItems", format!(r#"{{"TransactItems":[{first},{second}]}}"#))
+            }
         })
     }
 }
 
-async fn ask(connection: &mut Connection, what: &str, body: String) -> Result<u64, Failure> {
-    let call = Call {
+fn call_of(what: &str, body: String) -> Call {
+    Call {
         method: Method::POST,
         path: "/".to_owned(),
         body: Payload::text(body),
         target: Some(format!("DynamoDB_20120810.{what}")),
         ..Call::default()
-    };
-    connection.call(&call, Take::Length).await.map(|reply| reply.len)
+    }
+}
+
+async fn ask(connection: &mut Connection, what: &str, body: String) -> Result<u64, Failure> {
+    connection.call(&call_of(what, body), Take::Length).await.map(|reply| reply.len)
+}
+
+/// Creates the table, and waits until it takes requests.
+async fn make_table(connection: &mut Connection, shared: &Shared) -> Result<(), Failure> {
+    ask(connection, "CreateTable", shared.schema().to_string()).await?;
+    let describe = call_of("DescribeTable", format!(r#"{{"TableName":{}}}"#, shared.table));
+    let clock = &shared.runtime.clock;
+    let deadline = clock.monotonic() + ACTIVE_WAIT_MAX;
+    while clock.monotonic() < deadline {
+        let reply = connection.call(&describe, Take::Bytes).await?;
+        let description: Value = serde_json::from_slice(&reply.bytes).unwrap_or_default();
+        if description["Table"]["TableStatus"] == "ACTIVE" {
+            return Ok(());
+        }
+        clock.sleep(DESCRIBE_EVERY).await;
+    }
+    Err(Failure::Unfinished)
 }
 
 /// Stores what is read afterwards, on all connections at once.
 async fn prepare(shared: &Arc<Shared>, progress: &Progress) -> Result<(), Failure> {
     let (config, clock) = (&shared.config, shared.runtime.clock.clone());
-    if config.prepared || matches!(config.op, TablesOperation::Put | TablesOperation::Count) {
+    if config.prepared || !config.op.reads() {
         return Ok(());
     }
     progress.phase("preparing", config.items);

@@ -11,19 +11,27 @@ use super::servers::ServerProgram;
 use super::table::{self, TableCell};
 use super::turns::{self, MeasuredRow};
 
-/// Measures the rows, with one start of the servers for each setup.
+/// Measures the rows, with one start of the servers for each table.
 pub(super) fn measure(
     plan: &MeasurePlan<'_>,
     rows: &[TableRow],
     chart_file: &Path,
 ) -> anyhow::Result<()> {
-    let stages: Vec<_> = rows.chunk_by(|one, next| one.setup == next.setup).collect();
+    let stages: Vec<_> = rows.chunk_by(TableRow::shares_table).collect();
     let measured = turns::measure(plan, &stages)?;
-    let names: Vec<String> = plan.programs.iter().map(marked_title).collect();
     let mut columns = Vec::new();
-    for stage in measured.chunk_by(|one, next| one.row.setup == next.row.setup) {
-        let heading = stage[0].row.setup.heading(plan.args.nodes);
-        let lines = summary(stage);
+    for stage in measured.chunk_by(|one, next| one.row.shares_table(next.row)) {
+        let row = stage[0].row;
+        let heading = match row.is_for_tables() {
+            true => "Tables on one drive".to_owned(),
+            false => row.setup.heading(plan.args.nodes),
+        };
+        let takes_part =
+            |&column: &usize| plan.programs[column].runs(row.setup, row.is_for_tables());
+        let shown: Vec<usize> = (0..plan.programs.len()).filter(takes_part).collect();
+        let names: Vec<String> =
+            shown.iter().map(|&column| marked_title(&plan.programs[column])).collect();
+        let lines = summary(stage, &shown);
         println!("\n{}", table::head_of([&heading].into_iter().chain(&names)));
         for line in &lines {
             println!("{}", line.markdown());
@@ -101,15 +109,14 @@ impl SummaryLine {
     }
 }
 
-/// A line for each row of one setup, and one for the memory.
-fn summary(stage: &[MeasuredRow<'_>]) -> Vec<SummaryLine> {
+/// A line for each row of one table, and one for the memory, with the `shown` columns.
+fn summary(stage: &[MeasuredRow<'_>], shown: &[usize]) -> Vec<SummaryLine> {
     let mut lines = Vec::new();
     for MeasuredRow { row, cells } in stage {
-        let rates = cells.iter().map(|cell| rate(cell, row.load.unit)).collect();
+        let rates = shown.iter().map(|&column| rate(&cells[column], row.load.unit)).collect();
         lines.push(SummaryLine::new(&row.title, rates, f64::max));
     }
-    let programs = 0..stage.first().map_or(0, |measured| measured.cells.len());
-    let peaks = programs.map(|column| peak_memory(stage, column)).collect();
+    let peaks = shown.iter().map(|&column| peak_memory(stage, column)).collect();
     lines.push(SummaryLine::new("peak memory of all processes", peaks, f64::min));
     lines
 }
@@ -192,7 +199,8 @@ mod tests {
             MeasuredRow { row: &rows[0], cells: first },
             MeasuredRow { row: &rows[1], cells: second },
         ];
-        let lines: Vec<String> = summary(&stage).iter().map(SummaryLine::markdown).collect();
+        let lines: Vec<String> =
+            summary(&stage, &[0, 1, 2, 3]).iter().map(SummaryLine::markdown).collect();
         let expected = [
             "| GET 4 KiB of 8 objects, 32 connections | 1,000/s | **2,000/s** | failed |  |",
             "| GET 4 KiB of 8 objects, 1 connection | **30/s** | 20/s | failed |  |",

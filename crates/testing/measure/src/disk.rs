@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
-use rustix::fs::{Advice, fadvise, statvfs};
+use rustix::fs::{Advice, fadvise, major, minor, statvfs};
 
 /// Undercroft refuses writes in the last twentieth of a file system (`--keep-free`).
 const KEPT_FREE_DIVISOR: u64 = 20;
@@ -41,6 +41,21 @@ pub(super) fn stored_bytes(dir: &Path) -> anyhow::Result<u64> {
         Ok(())
     })?;
     Ok(bytes)
+}
+
+/// The bytes that the device of `dir` has been given since its start, by any process and with the journal. `None` for a file
+/// system without one such device, as btrfs is.
+pub(super) fn device_written_bytes(dir: &Path) -> Option<u64> {
+    let dir = File::open(dir).ok()?;
+    rustix::fs::syncfs(&dir).ok()?;
+    let device = dir.metadata().ok()?.dev();
+    let counters = format!("/sys/dev/block/{}:{}/stat", major(device), minor(device));
+    written_bytes_in(&std::fs::read_to_string(counters).ok()?)
+}
+
+/// The seventh counter has sectors of 512 bytes, whatever the device's own are.
+fn written_bytes_in(counters: &str) -> Option<u64> {
+    Some(counters.split_whitespace().nth(6)?.parse::<u64>().ok()? * 512)
 }
 
 /// Drops the contents of the files below `dir` from the page cache. Inodes and directories stay.
@@ -100,6 +115,12 @@ mod tests {
         walk(sources, &mut visit).expect("a walk");
         assert!(found);
         assert_eq!(stored_bytes(&sources.join("absent")).expect("a sum"), 0);
+    }
+
+    #[test]
+    fn the_counters_of_a_device() {
+        assert_eq!(written_bytes_in("  63 9 914 37   23 3 1000 28 0 56 36\n"), Some(512_000));
+        assert_eq!([written_bytes_in("1 2"), device_written_bytes(Path::new("/proc"))], [None; 2]);
     }
 
     #[test]

@@ -39,7 +39,7 @@ use anyhow::{Context as _, bail};
 use clap::{Args, Parser};
 
 pub use cpu_cap::CpuCap;
-use peers::PeerKind;
+use peers::{InstalledPeer, PeerKind};
 use plan::MeasurePlan;
 use programs::BenchmarkProgram;
 use repair::RepairArgs;
@@ -94,6 +94,9 @@ pub(crate) struct MeasureArgs {
     #[arg(long, value_name = "PEER", value_delimiter = ',', num_args = 1.., ignore_case = true)]
     #[arg(default_value_if("compare", "true", "minio,garage,seaweedfs"))]
     against: Vec<PeerKind>,
+    /// The program of Dynoxide, measured as one more column in the rows of tables on one drive.
+    #[arg(long, value_name = "BINARY")]
+    dynoxide: Option<PathBuf>,
     /// The directory of the peers; micromamba installs a missing one there from conda-forge.
     #[arg(long, value_name = "DIR", default_value = ".servers")]
     peers_dir: PathBuf,
@@ -123,7 +126,7 @@ pub(crate) struct MeasureArgs {
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
     #[arg(default_value_if("compare", "true", "2000"))]
     small_objects: u64,
-    /// Objects of 64 MiB that large GETs choose from; s5cmd copies a tenth as many large files.
+    /// Objects of 64 MiB that large GETs choose from; s5cmd copies a tenth as many large files, and at least four.
     #[arg(long, default_value_t = 40, value_parser = clap::value_parser!(u64).range(1..))]
     #[arg(default_value_if("compare", "true", "6"))]
     large_objects: u64,
@@ -133,7 +136,7 @@ pub(crate) struct MeasureArgs {
     /// Compares Undercroft with all peers, on one drive and on three machines, and draws a chart. Needs root.
     ///
     /// It changes these defaults: --against minio,garage,seaweedfs --setups 1+0,cluster --duration 2s
-    /// --small-objects 2000 --large-objects 6 --server-flag=--object-cache=0
+    /// --small-objects 2000 --large-objects 6 --server-flag=--object-cache=0. A --former gets the server's flags too.
     #[arg(long, group = "instead", conflicts_with_all = ["rows", "list_objects"])]
     compare: bool,
     /// The file for the chart of --compare.
@@ -233,6 +236,9 @@ fn prepare<'a>(
     }
     for kind in PeerKind::ALL.into_iter().filter(|kind| args.against.contains(kind)) {
         programs.push(ServerProgram::Peer(kind.install(&root.join(&args.peers_dir))?));
+    }
+    if let Some(program) = &args.dynoxide {
+        programs.push(ServerProgram::Peer(InstalledPeer::dynoxide(existing(program)?)?));
     }
     Ok(MeasurePlan { generator, programs, s5cmd: None, dir, args, failures: AtomicUsize::new(0) })
 }

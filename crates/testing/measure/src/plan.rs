@@ -12,6 +12,8 @@ use super::{MeasureArgs, cluster, disk};
 
 /// Proves that a server is ready on each machine. SeaweedFS takes one object before it is.
 const PROBE: &str = "s3 --op get --size 64KiB --objects 2 --duration 1ms --keep";
+/// The same for a server that has only tables.
+const TABLES_PROBE: &str = "tables --op put --duration 1ms";
 
 /// Everything that a measurement needs.
 pub(super) struct MeasurePlan<'a> {
@@ -54,17 +56,22 @@ impl MeasurePlan<'_> {
     }
 
     pub(super) fn await_ready(&self, server: &RunningServer) -> anyhow::Result<()> {
-        let probe = format!("{PROBE} --concurrency {}", server.machines.len());
+        let probe = if server.first().s3.is_empty() { TABLES_PROBE } else { PROBE };
+        let probe = format!("{probe} --concurrency {}", server.machines.len());
         server.first().process.retry(|| self.bench(server, &probe)?.without_errors().map(drop))
     }
 
     /// The flags that the command line gives to this program's server.
     pub(super) fn flags(&self, program: &ServerProgram) -> Vec<&str> {
-        if !matches!(program, ServerProgram::Undercroft(_)) {
-            return Vec::new();
-        }
         let given = self.args.server_flags.iter().map(String::as_str);
-        given.chain(self.args.unencrypted.then_some("--default-encryption=off")).collect()
+        match program {
+            ServerProgram::Undercroft(_) => {
+                given.chain(self.args.unencrypted.then_some("--default-encryption=off")).collect()
+            }
+            // Elsewhere the same binary as --former shows the effect of a flag.
+            ServerProgram::Former(_) if self.args.compare => given.collect(),
+            ServerProgram::Former(_) | ServerProgram::Peer(_) => Vec::new(),
+        }
     }
 
     /// Names a directory that no other server has.
@@ -85,7 +92,9 @@ impl MeasurePlan<'_> {
         server: &RunningServer,
         line: &str,
     ) -> anyhow::Result<BenchReport> {
-        let keys = (!self.args.ascending_keys).then_some("--random-keys");
+        // Queries need shared partitions, and transactions choose their own keys.
+        let has_own_keys = line.contains("--op query") || line.contains("--op transact");
+        let keys = (!self.args.ascending_keys && !has_own_keys).then_some("--random-keys");
         load::bench(&self.generator, server, &line.split(' ').chain(keys).collect::<Vec<_>>())
     }
 

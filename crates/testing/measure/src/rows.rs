@@ -117,11 +117,12 @@ const TINY: LoadSpec = LoadSpec {
 const EXTRA: LoadSpec = LoadSpec { is_default: false, ..SMALL };
 const LIST: LoadSpec = LoadSpec { size: "0", unit: RateUnit::Keys, ..SMALL };
 const ITEMS: LoadSpec = LoadSpec { size: "200", ..TINY };
+const EXTRA_ITEMS: LoadSpec = LoadSpec { is_default: false, ..ITEMS };
 const SMALL_FILES: LoadSpec = LoadSpec { size: "16KiB", ..EXTRA };
 const LARGE_FILES: LoadSpec = LoadSpec { size: "256MiB", unit: RateUnit::Bytes, ..EXTRA };
 
 #[rustfmt::skip]
-const LOADS: [LoadSpec; 27] = [
+const LOADS: [LoadSpec; 33] = [
     LARGE.row("put-64m", "PUT 64 MiB, 2 streams", "s3 --op put --concurrency 2"),
     LARGE.row("get-64m", "GET 64 MiB of {n} objects, 2 streams", "s3 --op get --concurrency 2 --objects {n}").on("large"),
     LARGE.row("get-hot", "GET 64 MiB of one object, 2 streams", "s3 --op get --concurrency 2 --objects 1").on("hot"),
@@ -143,8 +144,14 @@ const LOADS: [LoadSpec; 27] = [
     EXTRA.row("delete-4k", "DELETE 4 KiB, 32 connections", "s3 --op delete --concurrency 32 --objects 30000").sized("4KiB"),
     LIST.row("list", "LIST, 1 stream, {n} keys", "s3 --op list --concurrency 1 --objects {n}").on("list"),
     LoadSpec { is_default: false, ..LIST }.row("list-2", "LIST, 2 streams, {n} keys", "s3 --op list --concurrency 2 --objects {n}").on("list"),
-    ITEMS.row("table-put", "table put, 32 connections", "tables --op put --concurrency 32").on("written"),
-    ITEMS.row("table-get", "table get, 32 connections", "tables --op get --concurrency 32 --items 2000").on("read"),
+    ITEMS.row("table-put", "PutItem, 32 connections", "tables --op put --concurrency 32").on("written"),
+    ITEMS.row("table-get", "GetItem, 32 connections", "tables --op get --concurrency 32 --items 2000").on("read"),
+    EXTRA_ITEMS.row("table-query", "Query of 100 items, 32 connections", "tables --op query --concurrency 32 --items 2000").on("queried"),
+    EXTRA_ITEMS.row("table-transact", "transaction of 2 items, 32 connections", "tables --op transact --concurrency 32").on("written"),
+    EXTRA_ITEMS.row("table-put-1", "PutItem, 1 connection", "tables --op put --concurrency 1").on("written"),
+    EXTRA_ITEMS.row("table-get-1", "GetItem, 1 connection", "tables --op get --concurrency 1 --items 2000").on("read"),
+    EXTRA_ITEMS.row("table-query-1", "Query of 100 items, 1 connection", "tables --op query --concurrency 1 --items 2000").on("queried"),
+    EXTRA_ITEMS.row("table-transact-1", "transaction of 2 items, 1 connection", "tables --op transact --concurrency 1").on("written"),
     SMALL_FILES.row("s5cmd-up-small", "s5cmd uploads {n} files of 16 KiB", "s5cmd up"),
     SMALL_FILES.row("s5cmd-down-small", "s5cmd downloads {n} files of 16 KiB", "s5cmd down"),
     LARGE_FILES.row("s5cmd-up-large", "s5cmd uploads {n} files of 256 MiB", "s5cmd up"),
@@ -153,8 +160,32 @@ const LOADS: [LoadSpec; 27] = [
 
 /// The loads of `--compare`. Small reads come first, while all servers hold the same objects, and
 /// large writes last, because they would push other files out of the page cache.
-const COMPARED: [&str; 7] =
-    ["get-4k", "get-4k-1", "list", "put-4k", "put-4k-1", "get-64m", "put-64m"];
+const COMPARED: [&str; 11] = [
+    "get-4k",
+    "get-4k-1",
+    "list",
+    "s5cmd-down-small",
+    "put-4k",
+    "put-4k-1",
+    "s5cmd-up-small",
+    "get-64m",
+    "s5cmd-down-large",
+    "put-64m",
+    "s5cmd-up-large",
+];
+/// Its loads of tables, which run on one drive as their peer does.
+const COMPARED_TABLES: [&str; 8] = [
+    "table-get",
+    "table-get-1",
+    "table-query",
+    "table-query-1",
+    "table-put",
+    "table-put-1",
+    "table-transact",
+    "table-transact-1",
+];
+/// s5cmd copies at least this many large files, so that it has as many ranges under way as it has for a user.
+const LARGE_FILES_MIN: u64 = 4;
 
 impl LoadSpec {
     const fn row(self, name: &'static str, title: &'static str, command: &'static str) -> Self {
@@ -184,7 +215,7 @@ impl TableRow {
     fn new(load: LoadSpec, setup: ServerSetup, sizes: DatasetSizes) -> Self {
         let transfer = load.command.strip_prefix("s5cmd ").map(|direction| {
             let (files, file_bytes) = match load.unit {
-                RateUnit::Bytes => (sizes.large.div_ceil(10), 256 << 20),
+                RateUnit::Bytes => (sizes.large.div_ceil(10).max(LARGE_FILES_MIN), 256 << 20),
                 RateUnit::Requests | RateUnit::Keys => (sizes.small.div_ceil(4), 16 << 10),
             };
             FileTransfer { is_upload: direction == "up", files, file_bytes }
@@ -225,9 +256,16 @@ impl TableRow {
     /// Whether two rows run on the same servers. Fresh servers bound the disk space, and keep one
     /// load's memory out of the next.
     pub(super) fn shares_servers(&self, other: &Self) -> bool {
-        let writes_much =
-            |row: &Self| row.load.unit == RateUnit::Bytes && row.load.dataset.is_none();
-        (self.setup, self.load.size) == (other.setup, other.load.size) && !writes_much(self)
+        (self.setup, self.load.size) == (other.setup, other.load.size) && !self.writes_much()
+    }
+
+    pub(super) fn writes_much(&self) -> bool {
+        self.load.unit == RateUnit::Bytes && self.load.dataset.is_none()
+    }
+
+    /// Whether two rows of `--compare` stand in one table.
+    pub(super) fn shares_table(&self, other: &Self) -> bool {
+        self.setup == other.setup && self.is_for_tables() == other.is_for_tables()
     }
 }
 
@@ -257,13 +295,15 @@ pub(super) fn select(
     rows
 }
 
-/// The rows of `--compare`, setup by setup.
+/// The rows of `--compare`: objects setup by setup, and then tables.
 pub(super) fn comparison(setups: &[ServerSetup], sizes: DatasetSizes) -> Vec<TableRow> {
     // The listing reads the objects of the small GETs, because some peers store them slowly.
     let sizes = DatasetSizes { listed: sizes.small, ..sizes };
     let mut rows = Vec::new();
-    for &setup in setups {
-        for name in COMPARED {
+    let objects = setups.iter().map(|&setup| (setup, &COMPARED[..]));
+    let one_drive = setups.iter().filter(|&&setup| setup == ServerSetup::OneDrive);
+    for (setup, names) in objects.chain(one_drive.map(|&setup| (setup, &COMPARED_TABLES[..]))) {
+        for &name in names {
             let loads = LOADS.iter().filter(|load| load.name == name).map(|load| match load.unit {
                 RateUnit::Keys => load.sized(TINY.size).on("tiny"),
                 RateUnit::Bytes | RateUnit::Requests => *load,
@@ -300,7 +340,8 @@ mod tests {
     fn the_comparison_has_each_load_in_each_setup_and_lists_the_objects_that_it_reads() {
         let rows = comparison(&[ServerSetup::OneDrive, ServerSetup::Cluster], SIZES);
         let names: Vec<&str> = rows.iter().map(|row| row.load.name).collect();
-        assert_eq!(names, [COMPARED, COMPARED].concat());
+        assert_eq!(names, [&COMPARED[..], &COMPARED, &COMPARED_TABLES].concat());
+        assert_eq!(rows.chunk_by(TableRow::shares_table).count(), 3);
         let objects = "--objects 8 --size 4KiB --keep --prefix tiny/";
         assert!(rows[..3].iter().all(|row| row.line.ends_with(objects)));
     }

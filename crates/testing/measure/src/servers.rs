@@ -43,8 +43,8 @@ impl ServerProgram {
         }
     }
 
-    pub(super) fn is_minio(&self) -> bool {
-        matches!(self, Self::Peer(peer) if peer.kind == PeerKind::Minio)
+    pub(super) fn is(&self, kind: PeerKind) -> bool {
+        matches!(self, Self::Peer(peer) if peer.kind == kind)
     }
 
     /// Whether a row has a cell for this program. Only MinIO among the peers cuts a PUT into shards.
@@ -53,8 +53,9 @@ impl ServerProgram {
             (Self::Undercroft(_), _) => true,
             (_, ServerSetup::Tls) => false,
             (Self::Former(_), _) => true,
+            _ if self.is(PeerKind::Dynoxide) => is_for_tables && setup == ServerSetup::OneDrive,
             (Self::Peer(_), _) if is_for_tables => false,
-            (Self::Peer(_), ServerSetup::SixDrives) => self.is_minio(),
+            (Self::Peer(_), ServerSetup::SixDrives) => self.is(PeerKind::Minio),
             (Self::Peer(_), _) => true,
         }
     }
@@ -85,7 +86,7 @@ impl AccessKey {
     }
 }
 
-/// A process with its URLs. Peers have only the one for S3.
+/// A process with its URLs. A peer has only one of them.
 pub(super) struct RunningMachine {
     pub(super) process: ServerProcess,
     pub(super) s3: String,
@@ -143,10 +144,6 @@ impl RunningServer {
 
     pub(super) fn cpu_seconds(&self) -> f64 {
         self.pids().filter_map(counters::cpu_seconds).sum()
-    }
-
-    pub(super) fn written_bytes(&self) -> anyhow::Result<f64> {
-        self.pids().map(counters::written_bytes).sum()
     }
 
     pub(super) fn stored_bytes(&self) -> anyhow::Result<f64> {

@@ -97,7 +97,8 @@ struct AgedStore {
     runs: Vec<BenchReport>,
     /// The limit that ended the fill before `--objects`, as a remark.
     ending: &'static str,
-    written_bytes: f64,
+    /// `None` if the file system has no device that counts them.
+    written_bytes: Option<f64>,
     stored_bytes: f64,
     warm: TableCell,
     cold: TableCell,
@@ -127,8 +128,8 @@ pub(super) fn measure(plan: &MeasurePlan<'_>, loads: &[SustainedLoad]) -> anyhow
     Ok(())
 }
 
-const NOTE: &str = "Bytes written are those of the servers' processes until the last reply, without \
-    the file system's journal. Reads choose among all that was stored. The cold reads follow a \
+const NOTE: &str = "Bytes written are those that the device got until the last reply, from all \
+    processes. Reads choose among all that was stored. The cold reads follow a \
     restart and the eviction of the servers' files from the page cache; inodes stay cached.";
 
 fn age(
@@ -142,9 +143,11 @@ fn age(
     if geometry.is_none() {
         *geometry = Some(server.geometry()?);
     }
-    let (written_before, stored_before) = (server.written_bytes()?, server.stored_bytes()?);
+    let stored_before = server.stored_bytes()?;
+    let written_before = disk::device_written_bytes(&plan.dir);
     let (runs, ending) = fill(plan, program, &server, load)?;
-    let written_bytes = server.written_bytes()? - written_before;
+    let written = disk::device_written_bytes(&plan.dir).zip(written_before);
+    let written_bytes = written.map(|(after, before)| (after - before) as f64);
     server.settle();
     let stored_bytes = server.stored_bytes()? - stored_before;
     let count = RunSeries(&runs).requests() as u64;
@@ -256,7 +259,11 @@ fn figures(aged: &AgedStore, load: SustainedLoad, common: f64) -> Vec<(String, S
         ),
         ("p99", format!("{:.0} ms", all.p99_ms())),
         ("p99 of the last tenth", format!("{:.0} ms", last.p99_ms())),
-        ("bytes written for each byte", format!("{:.1}", aged.written_bytes / bytes)),
+        (
+            "bytes written for each byte",
+            aged.written_bytes
+                .map_or("unknown".to_owned(), |written| format!("{:.1}", written / bytes)),
+        ),
         ("bytes stored for each byte", format!("{:.1}", aged.stored_bytes / bytes)),
         ("processor time for each request", format!("{cpu_ms:.2} ms")),
         ("peak memory", format!("{} MB", peak_bytes / 1_000_000)),
@@ -292,7 +299,7 @@ mod tests {
             Some(AgedStore {
                 runs,
                 ending,
-                written_bytes: 409_600_000.0,
+                written_bytes: Some(409_600_000.0),
                 stored_bytes: 0.0,
                 warm,
                 cold,

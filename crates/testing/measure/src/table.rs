@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use super::load::BenchReport;
+use super::peers::PeerKind;
 use super::plan::MeasurePlan;
 use super::process::output;
 use super::rows::{RateUnit, TableRow};
@@ -136,10 +137,12 @@ pub(super) fn head_of(titles: impl IntoIterator<Item = impl AsRef<str>>) -> Stri
     format!("{}\n{rule}|", line_of(titles))
 }
 
-/// The columns that Undercroft's figures are divided by: the first former build, and MinIO.
+/// The columns that Undercroft's figures are divided by: the first former build, MinIO and Dynoxide.
 fn baselines(programs: &[ServerProgram]) -> impl Iterator<Item = usize> {
     let former = programs.iter().position(|program| matches!(program, ServerProgram::Former(_)));
-    former.into_iter().chain(programs.iter().position(ServerProgram::is_minio))
+    let peers = [PeerKind::Minio, PeerKind::Dynoxide];
+    let peers = peers.map(|kind| programs.iter().position(|program| program.is(kind)));
+    former.into_iter().chain(peers.into_iter().flatten())
 }
 
 /// The first two lines of the table of rows.

@@ -16,6 +16,8 @@ use super::table::{self, TableCell};
 
 /// The length of the uncounted run that fills the caches.
 const WARM_UP: &str = "500ms";
+/// A round of large writes begins with fresh servers if the disk has less room.
+const ROUND_MAX_BYTES: u64 = 20_000_000_000;
 
 /// A column's server during the rows that share it.
 struct ColumnServer {
@@ -52,7 +54,7 @@ pub(super) fn measure<'a>(
     for &stage in stages {
         let geometry = restart(plan, &stage[0], &mut servers, &progress)?;
         for row in stage {
-            let (cells, rounds) = measure_row(plan, row, &mut servers, &mut progress);
+            let (cells, rounds) = measure_row(plan, row, &mut servers, &mut progress)?;
             let remark = match rounds < plan.args.rounds {
                 true => format!(" ({rounds} of {} runs)", plan.args.rounds),
                 false => String::new(),
@@ -100,14 +102,20 @@ fn restart(
 fn measure_row(
     plan: &MeasurePlan<'_>,
     row: &TableRow,
-    servers: &mut [ColumnServer],
+    servers: &mut Vec<ColumnServer>,
     progress: &mut TableProgress,
-) -> (Vec<TableCell>, u16) {
+) -> anyhow::Result<(Vec<TableCell>, u16)> {
     let mut cells: Vec<TableCell> = plan.programs.iter().map(|_| TableCell::Absent).collect();
     progress.cells_begun += servers.len();
     for round in 0..plan.args.rounds {
         if round > 0 && plan.args.time_limit.is_some_and(|limit_s| progress.is_late(limit_s)) {
-            return (cells, round);
+            return Ok((cells, round));
+        }
+        // Long runs of large writes would fill the disk.
+        if row.writes_much() && disk::ensure_room(&plan.dir, ROUND_MAX_BYTES).is_err() {
+            restart(plan, row, servers, progress)?;
+            let turns = usize::from(round) % servers.len();
+            servers.rotate_left(turns);
         }
         let began = Instant::now();
         for turn in servers.iter_mut() {
@@ -130,7 +138,7 @@ fn measure_row(
         // Each round begins with another server.
         servers.rotate_left(1);
     }
-    (cells, plan.args.rounds)
+    Ok((cells, plan.args.rounds))
 }
 
 /// Runs the row's load once; `None` if the server has failed before.
@@ -145,7 +153,7 @@ fn run_once(
             .s5cmd
             .as_ref()
             .context("s5cmd is missing")
-            .and_then(|s5cmd| transfer.run(s5cmd, server)),
+            .and_then(|s5cmd| transfer.run(s5cmd, server, &plan.args.duration)),
         (None, None) => {
             plan.bench(server, &format!("{} --duration {}", row.line, plan.args.duration))
         }

@@ -4,29 +4,36 @@
 //! The versions are pinned because [`PeerKind::note`] states what `strace` shows for them. Trace
 //! their syncs again when you raise a version.
 
+mod dynoxide;
 mod garage;
 mod minio;
 mod place;
 mod seaweedfs;
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, bail};
 use clap::ValueEnum;
 
+use super::process::output;
 use super::servers::{RunningServer, ShardGeometry};
 use super::{cluster, network};
 use place::PeerPlace;
 
-/// Another S3 server.
+/// Another server for S3 or for DynamoDB's API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum PeerKind {
     Minio,
     Garage,
     Seaweedfs,
+    /// No package has its program, so `--dynoxide` names it.
+    #[value(skip)]
+    Dynoxide,
 }
 
 impl PeerKind {
+    /// The peers that `--against` installs.
     pub(super) const ALL: [Self; 3] = [Self::Minio, Self::Garage, Self::Seaweedfs];
 
     pub(super) fn title(self) -> &'static str {
@@ -34,6 +41,7 @@ impl PeerKind {
             Self::Minio => "MinIO",
             Self::Garage => "Garage",
             Self::Seaweedfs => "SeaweedFS",
+            Self::Dynoxide => "Dynoxide",
         }
     }
 
@@ -52,6 +60,10 @@ impl PeerKind {
                 "keeps one copy on one machine and two in a cluster, without encryption. **It syncs no \
                  write**: its S3 gateway ignores `fs.configure -fsync`, so its PUTs end in the page cache."
             }
+            Self::Dynoxide => {
+                "keeps its tables in one file of SQLite, without encryption, and syncs each write. It \
+                 checks no signature."
+            }
         }
     }
 
@@ -66,6 +78,7 @@ impl PeerKind {
             Self::Minio => ("minio-server", "2025.01.20.14.49.07", "minio"),
             Self::Garage => ("garage", "2.2.0", "garage"),
             Self::Seaweedfs => ("seaweedfs", "4.18", "weed"),
+            Self::Dynoxide => bail!("name the program of Dynoxide with --dynoxide"),
         };
         // `cargo xtask setup` uses the same directories.
         let prefix = peers_dir.join(program);
@@ -93,6 +106,12 @@ pub(super) struct InstalledPeer {
 }
 
 impl InstalledPeer {
+    pub(super) fn dynoxide(program: PathBuf) -> anyhow::Result<Self> {
+        let said = output(Command::new(&program).arg("--version"))?;
+        let version = said.split_whitespace().last().context("Dynoxide has named no version")?;
+        Ok(Self { kind: PeerKind::Dynoxide, version: version.to_owned(), program })
+    }
+
     /// Starts the peer on loopback. It may not serve requests yet when this returns.
     pub(super) fn start(&self, dir: &Path, shards: ShardGeometry) -> anyhow::Result<RunningServer> {
         let place = PeerPlace::on_loopback(&self.program, dir);
@@ -100,6 +119,7 @@ impl InstalledPeer {
             PeerKind::Minio => minio::start(place, shards),
             PeerKind::Garage => garage::start(vec![place]),
             PeerKind::Seaweedfs => seaweedfs::start(vec![place]),
+            PeerKind::Dynoxide => dynoxide::start(place),
         }
     }
 
@@ -111,6 +131,7 @@ impl InstalledPeer {
             PeerKind::Minio => minio::start_cluster(places),
             PeerKind::Garage => garage::start(places),
             PeerKind::Seaweedfs => seaweedfs::start(places),
+            PeerKind::Dynoxide => bail!("Dynoxide runs on one machine only"),
         }
     }
 }
