@@ -52,6 +52,15 @@ pub struct Stamp {
     pub modified_ns: u64,
 }
 
+/// One of the buffers of [`File::read_parts`].
+#[derive(Debug)]
+pub struct ReadPart {
+    /// The bytes that were read so far.
+    pub buffer: Vec<u8>,
+    /// The length that it is to have.
+    pub len: usize,
+}
+
 /// A disk: a tree of files. Paths are as the operating system takes them.
 pub trait Disk: Send + Sync + 'static {
     /// Makes a new file for reading and writing; an existing one is `AlreadyExists`.
@@ -145,6 +154,11 @@ pub trait File: Send + Sync + 'static {
     /// Writes all buffers, one behind the other, at `offset`.
     fn write_at(&self, buffers: &[io::IoSlice<'_>], offset: u64) -> io::Result<()>;
 
+    /// Writes `len` zeroes at `offset`, for small synced writes to overwrite.
+    fn write_zeroes(&self, offset: u64, len: usize) -> io::Result<()> {
+        self.write_at(&[io::IoSlice::new(&vec![0; len])], offset)
+    }
+
     /// Makes all written bytes and the length durable (`fdatasync`).
     fn sync(&self) -> io::Result<()>;
 
@@ -189,6 +203,23 @@ pub trait File: Send + Sync + 'static {
         let mut buffer = vec![0; len];
         self.read_exact_at(&mut buffer, offset)?;
         Ok(buffer)
+    }
+
+    /// Like [`File::read_vec`], into consecutive `parts`, of which the first begins at `offset`. After `WouldBlock` they may
+    /// have some of their bytes, and another call with the same arguments reads the rest.
+    ///
+    /// # Errors
+    /// `UnexpectedEof` when the file ends before.
+    fn read_parts(&self, parts: &mut [ReadPart], offset: u64, wait: bool) -> io::Result<()> {
+        let bytes = self.read_vec(parts.iter().map(|part| part.len).sum(), offset, wait)?;
+        let mut rest = bytes.as_slice();
+        for part in parts {
+            let (own, later) = rest.split_at(part.len);
+            part.buffer.clear();
+            part.buffer.extend_from_slice(own);
+            rest = later;
+        }
+        Ok(())
     }
 
     /// Reads exactly `buffer.len()` bytes at `offset`.

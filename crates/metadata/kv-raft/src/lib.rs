@@ -46,6 +46,7 @@ mod census;
 mod compare;
 mod disks;
 mod fence;
+mod followers;
 mod handover;
 mod identity;
 mod ids;
@@ -454,7 +455,8 @@ impl Raft {
             }
         };
         let history = shared.setup.history;
-        let answered = remote::answer(&shared.local, history, swapped, &mut *line, closing);
+        let clock = &*shared.setup.runtime.clock;
+        let answered = remote::answer(&shared.local, clock, history, swapped, &mut *line, closing);
         if let Err(error) = answered.await {
             tracing::debug!(error, "a question of another metadata replica was not answered");
         }

@@ -20,6 +20,7 @@ use openraft::{RaftNetworkFactory, RaftNetworkV2};
 use runtime::Clock;
 
 use super::fence::{Fence, Known};
+use super::followers::{FollowerMachines, RemoteFollower};
 use super::ids::{ReplicaId, ReplicaNode};
 use super::machine::SnapshotData;
 use super::pacing::{self, CommitPacer};
@@ -52,6 +53,7 @@ pub(super) struct Network {
     pub(super) round_trips: Arc<RoundTrips>,
     /// The highest commit index that this replica has sent to another one.
     pub(super) announced: Arc<AtomicU64>,
+    pub(super) followers: Arc<FollowerMachines>,
 }
 
 /// A connection of one replica to another.
@@ -64,6 +66,9 @@ pub(super) struct Connection {
     pub(super) clock: Arc<dyn Clock>,
     round_trips: Arc<RoundTrips>,
     announced: Arc<AtomicU64>,
+    followers: Arc<FollowerMachines>,
+    /// Set once the library has replicated to another machine through it.
+    follower: Option<RemoteFollower>,
     pacer: CommitPacer,
     is_for_heartbeats: bool,
 }
@@ -82,6 +87,8 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             clock: self.clock.clone(),
             round_trips: self.round_trips.clone(),
             announced: self.announced.clone(),
+            followers: self.followers.clone(),
+            follower: None,
             pacer: CommitPacer::default(),
             is_for_heartbeats: false,
         }
@@ -112,7 +119,7 @@ impl Connection {
         let known = self.fence.known(self.to);
         let told = tokio::select! {
             biased;
-            told = self.ask(Ask::Append(request)) => told?,
+            told = self.send_append(request) => told?,
             () = self.clock.sleep(APPEND) => return Err(self.silent(APPEND)),
         };
         let Told::Append(answer) = told else { return Err(self.mismatched()) };
@@ -144,6 +151,12 @@ impl Connection {
     async fn ask(&self, ask: Ask) -> Result<Told, Failed> {
         self.check()?;
         Ok(self.transport.ask(Some(self.from), (self.to, &self.node), ask).await?)
+    }
+
+    async fn send_append(&self, request: AppendRequest) -> Result<Told, Failed> {
+        let Some(follower) = &self.follower else { return self.ask(Ask::Append(request)).await };
+        self.check()?;
+        Ok(follower.append(&self.transport, self.from, request).await?)
     }
 
     /// Ends `call` at the library's time limit, on the library's clock.
@@ -196,9 +209,13 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             return stream_append_sequential(self, requests, option);
         }
         if !self.is_to_neighbour() {
-            return Box::pin(std::future::ready(Ok(pipeline::stream(self, requests.boxed()))));
+            let follower =
+                self.follower.get_or_insert_with(|| self.followers.add(self.to, &self.node));
+            let needed = Some(follower.needed_index());
+            let requests = pacing::coalesce(requests, needed, self.clock.clone()).boxed();
+            return Box::pin(std::future::ready(Ok(pipeline::stream(self, requests))));
         }
-        let requests = pacing::coalesce(requests, self.clock.clone()).boxed();
+        let requests = pacing::coalesce(requests, None, self.clock.clone()).boxed();
         stream_append_sequential(self, requests, option)
     }
 
@@ -321,6 +338,7 @@ mod tests {
             clock,
             round_trips: Arc::default(),
             announced: Arc::default(),
+            followers: Arc::default(),
         }
     }
 

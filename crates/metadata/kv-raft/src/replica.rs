@@ -25,6 +25,7 @@ use self::answers::CONTRADICTED;
 use self::files::Files;
 use super::census::Running;
 use super::fence::Fence;
+use super::followers::FollowerMachines;
 use super::identity::{self, Found, Identity};
 use super::ids::{HistoryId, ReplicaId};
 use super::lease;
@@ -94,6 +95,7 @@ pub(super) struct Replica {
     fence: Arc<Fence>,
     transport: Arc<dyn Transport>,
     pub(super) reads: Arc<ReadConfirmer>,
+    followers: Arc<FollowerMachines>,
     clock: Arc<dyn Clock>,
     /// What its directory took up when it was last measured.
     disk_bytes: Mutex<Option<u64>>,
@@ -247,6 +249,7 @@ impl Replica {
         let log = Arc::new(log);
         let handle = machine.handle();
         let announced = Arc::<AtomicU64>::default();
+        let followers = Arc::<FollowerMachines>::default();
         let network = Network {
             from: id,
             transport: setup.transport.clone(),
@@ -254,6 +257,7 @@ impl Replica {
             clock: setup.runtime.clock.clone(),
             round_trips: setup.round_trips.clone(),
             announced: announced.clone(),
+            followers: followers.clone(),
         };
         let store = LogStore::new(log.clone());
         machine.read_payloads_from(store.clone());
@@ -285,6 +289,7 @@ impl Replica {
             log,
             fence: setup.fence.clone(),
             transport: setup.transport.clone(),
+            followers,
             reads,
             clock: setup.runtime.clock.clone(),
             disk_bytes: Mutex::new(None),

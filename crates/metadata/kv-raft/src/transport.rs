@@ -12,7 +12,7 @@ use kv::KvError;
 use kv::engine::Done;
 use openraft::raft::AppendError;
 use parking_lot::RwLock;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 use super::ids::{ReplicaId, ReplicaNode};
 use super::machine::RangeHash;
@@ -143,6 +143,33 @@ pub(crate) struct Unreached(pub(crate) String);
 /// Bytes of a snapshot, in order; an error ends it.
 pub(crate) type Chunks = mpsc::Receiver<io::Result<Bytes>>;
 
+/// One of the followers that get the same append, and the way to the leader's task that waits for its answer.
+pub(crate) struct AppendTarget {
+    pub(crate) id: ReplicaId,
+    pub(crate) node: ReplicaNode,
+    pub(crate) answer: oneshot::Sender<Result<Told, Unreached>>,
+}
+
+/// Sends `request` to each of `targets` in a message of its own.
+pub(crate) async fn append_to_each(
+    transport: &(impl Transport + ?Sized),
+    from: ReplicaId,
+    request: AppendRequest,
+    targets: Vec<AppendTarget>,
+) {
+    let append = |AppendTarget { id, node, mut answer }| {
+        let ask = Ask::Append(request.clone());
+        async move {
+            tokio::select! {
+                biased;
+                told = transport.ask(Some(from), (id, &node), ask) => drop(answer.send(told)),
+                () = answer.closed() => {}
+            }
+        }
+    };
+    futures::future::join_all(targets.into_iter().map(append)).await;
+}
+
 /// Carries asks to replicas.
 #[async_trait::async_trait]
 pub(crate) trait Transport: Send + Sync + 'static {
@@ -153,6 +180,16 @@ pub(crate) trait Transport: Send + Sync + 'static {
         to: (ReplicaId, &ReplicaNode),
         ask: Ask,
     ) -> Result<Told, Unreached>;
+
+    /// Sends one append to several followers of one machine. Returns when each has its answer, or is no longer awaited.
+    async fn append_together(
+        &self,
+        from: ReplicaId,
+        request: AppendRequest,
+        targets: Vec<AppendTarget>,
+    ) {
+        append_to_each(self, from, request, targets).await;
+    }
 
     /// Sends a snapshot, which was taken by a leader with this vote; the target's own vote when it has it installed.
     async fn send_snapshot(

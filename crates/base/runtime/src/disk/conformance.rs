@@ -123,6 +123,10 @@ fn bytes(disk: &dyn Disk, dir: &Path) {
     }
     assert_eq!(kind(file.read_vec(99, 10, false)), Some(ErrorKind::WouldBlock));
 
+    parts_of_a_read(&*file);
+    file.write_zeroes(14, 9000).expect("written");
+    assert_eq!(file.len().expect("a length"), 9014);
+    assert!(file.read_vec(9001, 13, true).expect("read") == [&b"d"[..], &[0; 9000]].concat());
     many_buffers(&*file);
     direct(disk, &dir.join("direct"));
     file.set_len(4).expect("cut");
@@ -167,6 +171,18 @@ fn direct_read(file: &dyn File, expected: &[u8]) {
         Ok(n) => assert_eq!(buffer[..n], *expected),
         Err(error) => assert_eq!(error.kind(), ErrorKind::InvalidInput),
     }
+}
+
+/// The file has 15 bytes, and ends with `aXYde`.
+fn parts_of_a_read(file: &dyn File) {
+    let part = |len| super::ReadPart { buffer: Vec::with_capacity(64), len };
+    let mut parts = [2, 0, 2, 1].map(part);
+    // As a read that could not wait may leave it.
+    parts[0].buffer.push(b'a');
+    file.read_parts(&mut parts, 10, true).expect("read");
+    assert_eq!(parts.map(|part| part.buffer), [&b"aX"[..], b"", b"Yd", b"e"]);
+    let beyond = file.read_parts(&mut [3, 3].map(part), 10, true);
+    assert_eq!(kind(beyond), Some(ErrorKind::UnexpectedEof));
 }
 
 fn many_buffers(file: &dyn File) {

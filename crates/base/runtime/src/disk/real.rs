@@ -2,14 +2,12 @@
 
 use std::fs;
 use std::io;
-use std::os::fd::AsFd;
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use rustix::buffer::spare_capacity;
 use rustix::fs::FlockOperation;
 
-use super::{Disk, Entry, File, Lock, Space, Stamp};
+use super::{Disk, Entry, File, Lock, ReadPart, Space, Stamp};
 
 /// Files of the operating system.
 #[derive(Clone, Copy, Debug, Default)]
@@ -53,7 +51,7 @@ fn is_at(file: &fs::File, path: &Path) -> io::Result<bool> {
 const FILE_MODE: u32 = 0o600;
 const DIRECTORY_MODE: u32 = 0o700;
 
-/// Most buffers that one `pwritev` takes on Linux.
+/// Most buffers that one `preadv` or `pwritev` takes on Linux.
 const IOV_MAX: usize = 1024;
 
 #[allow(clippy::disallowed_methods, reason = "this is the door")]
@@ -244,25 +242,47 @@ impl File for RealFile {
     }
 
     fn read_vec(&self, len: usize, offset: u64, wait: bool) -> io::Result<Vec<u8>> {
-        if !wait {
-            return read_cached(&self.0, len, offset).ok_or(io::ErrorKind::WouldBlock.into());
-        }
-        let mut buffer = Vec::with_capacity(len);
-        while buffer.len() < len {
-            let at = offset.saturating_add(buffer.len() as u64);
-            match rustix::io::pread(self.0.as_fd(), spare_capacity(&mut buffer), at) {
+        let mut parts = [ReadPart { buffer: Vec::new(), len }];
+        self.read_parts(&mut parts, offset, wait)?;
+        let [part] = parts;
+        Ok(part.buffer)
+    }
+
+    fn read_parts(&self, parts: &mut [ReadPart], offset: u64, wait: bool) -> io::Result<()> {
+        let len: usize = parts.iter().map(|part| part.len).sum();
+        let mut done: usize = parts.iter().map(|part| part.buffer.len()).sum();
+        while done < len {
+            match read_more(&self.0, parts, offset.saturating_add(done as u64), wait) {
+                Ok(read) if done + read == len => return Ok(()),
+                // The caller reads again with waiting, and that read reports the cause.
+                _ if !wait => return Err(io::ErrorKind::WouldBlock.into()),
                 Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-                Ok(_) | Err(rustix::io::Errno::INTR) => {}
-                Err(error) => return Err(error.into()),
+                Ok(read) => done += read,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
             }
         }
-        buffer.truncate(len);
-        Ok(buffer)
+        Ok(())
     }
 
     fn write_at(&self, buffers: &[io::IoSlice<'_>], mut offset: u64) -> io::Result<()> {
         for chunk in buffers.chunks(IOV_MAX) {
             offset = write_chunk(&self.0, chunk, offset)?;
+        }
+        Ok(())
+    }
+
+    /// One call for each page. A longer write makes a large folio in the page cache, and Linux would then charge the whole folio
+    /// to this process for each small write into it, and scan all of it in each sync.
+    fn write_zeroes(&self, offset: u64, len: usize) -> io::Result<()> {
+        const PAGE: [u8; 4096] = [0; 4096];
+        let page_bytes = PAGE.len() as u64;
+        let mut end = offset.saturating_add(len as u64);
+        // From the end, so that a process that is killed meanwhile leaves the whole length.
+        while end > offset {
+            let start = ((end - 1) / page_bytes * page_bytes).max(offset);
+            self.0.write_all_at(&PAGE[..(end - start) as usize], start)?;
+            end = start;
         }
         Ok(())
     }
@@ -340,30 +360,47 @@ impl File for RealFile {
     }
 }
 
-/// The `len` bytes at `offset`, if the page cache has them all. After any failure the caller reads again with waiting, and that
-/// read reports the cause.
-#[cfg(target_os = "linux")]
-#[allow(unsafe_code, reason = "rustix wraps this call only for buffers that were filled before")]
-fn read_cached(file: &fs::File, len: usize, offset: u64) -> Option<Vec<u8>> {
+/// Makes one system call that appends to the parts that are not full yet, and returns the number of its bytes.
+#[allow(unsafe_code, reason = "rustix wraps these calls only for buffers that were filled before")]
+fn read_more(
+    file: &fs::File,
+    parts: &mut [ReadPart],
+    offset: u64,
+    wait: bool,
+) -> io::Result<usize> {
     use std::os::fd::AsRawFd as _;
 
-    let offset = libc::off_t::try_from(offset).ok()?;
-    let mut buffer = Vec::<u8>::with_capacity(len);
-    let target = libc::iovec { iov_base: buffer.as_mut_ptr().cast(), iov_len: len };
-    // SAFETY: the file is open, and the one `iovec` names `len` bytes of capacity that `buffer` owns throughout the call.
-    let read =
-        unsafe { libc::preadv2(file.as_raw_fd(), &raw const target, 1, offset, libc::RWF_NOWAIT) };
-    if usize::try_from(read) != Ok(len) {
-        return None;
+    let offset = libc::off_t::try_from(offset).map_err(|_| io::ErrorKind::InvalidInput)?;
+    let is_open = |part: &&mut ReadPart| part.buffer.len() < part.len;
+    let mut open: Vec<&mut ReadPart> = parts.iter_mut().filter(is_open).take(IOV_MAX).collect();
+    let mut targets = Vec::with_capacity(open.len());
+    for part in &mut open {
+        let iov_len = part.len - part.buffer.len();
+        part.buffer.reserve_exact(iov_len);
+        let iov_base = part.buffer.spare_capacity_mut().as_mut_ptr().cast();
+        targets.push(libc::iovec { iov_base, iov_len });
     }
-    // SAFETY: the kernel has written all `len` bytes.
-    unsafe { buffer.set_len(len) };
-    Some(buffer)
-}
-
-#[cfg(not(target_os = "linux"))]
-fn read_cached(_: &fs::File, _: usize, _: u64) -> Option<Vec<u8>> {
-    None
+    let descriptor = file.as_raw_fd();
+    let count = targets.len() as libc::c_int;
+    // SAFETY: the file is open, and each `iovec` names spare capacity that one of the buffers owns throughout the call.
+    let read = unsafe {
+        match wait {
+            true => libc::preadv(descriptor, targets.as_ptr(), count, offset),
+            #[cfg(target_os = "linux")]
+            false => libc::preadv2(descriptor, targets.as_ptr(), count, offset, libc::RWF_NOWAIT),
+            #[cfg(not(target_os = "linux"))]
+            false => return Err(io::ErrorKind::WouldBlock.into()),
+        }
+    };
+    let read = usize::try_from(read).map_err(|_| io::Error::last_os_error())?;
+    let mut left = read;
+    for (part, target) in open.into_iter().zip(&targets) {
+        let written = left.min(target.iov_len);
+        // SAFETY: the kernel fills the targets in order, so it has written this many bytes behind the buffer's end.
+        unsafe { part.buffer.set_len(part.buffer.len() + written) };
+        left -= written;
+    }
+    Ok(read)
 }
 
 /// Writes all of at most [`IOV_MAX`] buffers; the offset behind them.

@@ -93,7 +93,7 @@ struct Group<'a> {
     payloads: Vec<&'a [u8]>,
     ops: Vec<(Op, Place)>,
     /// Zeroes behind the last record.
-    blank: Vec<u8>,
+    blank_bytes: usize,
 }
 
 impl<'a> Group<'a> {
@@ -104,7 +104,7 @@ impl<'a> Group<'a> {
             heads: Vec::new(),
             payloads: Vec::new(),
             ops: Vec::new(),
-            blank: Vec::new(),
+            blank_bytes: 0,
         }
     }
 
@@ -136,7 +136,7 @@ impl<'a> Group<'a> {
         let Tail { end, blank_end, .. } = self.tail;
         if end > blank_end && self.len() <= options.blank_bytes / GROUPS_PER_BLANK_MIN {
             let len = options.blank_bytes.min(options.segment_bytes.saturating_sub(end));
-            self.blank = vec![0; len as usize];
+            self.blank_bytes = len as usize;
             self.tail.blank_end = end + len;
         }
     }
@@ -161,10 +161,10 @@ impl<'a> Group<'a> {
 
     /// Writes the zeroes, and ignores a full disk: the records do not need them, and a purge must still succeed.
     fn write_blank(&self, file: &dyn File) -> io::Result<()> {
-        if self.blank.is_empty() {
+        if self.blank_bytes == 0 {
             return Ok(());
         }
-        match file.write_at(&[IoSlice::new(&self.blank)], self.tail.end) {
+        match file.write_zeroes(self.tail.end, self.blank_bytes) {
             Err(error) if is_full(&error) => Ok(()),
             written => written,
         }

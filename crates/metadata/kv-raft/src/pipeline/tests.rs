@@ -68,6 +68,7 @@ impl Bench {
             clock: clock.clone(),
             round_trips,
             announced: Arc::default(),
+            followers: Arc::default(),
         };
         let connection = network.new_client(ReplicaId::from(2), &node).await;
         Self { clock, follower, connection }

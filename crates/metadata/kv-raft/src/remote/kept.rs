@@ -28,9 +28,10 @@ pub(crate) struct KeptLines {
     idle: Mutex<Vec<KeptLine>>,
 }
 
-struct KeptLine {
+/// A line whose other end is of this release or a later one, if it was taken from the idle ones.
+pub(super) struct KeptLine {
     node: NodeId,
-    line: Box<dyn Line>,
+    pub(super) line: Box<dyn Line>,
     expires_at: Duration,
 }
 
@@ -83,7 +84,8 @@ impl KeptLines {
         }
     }
 
-    fn keep(&self, kept: KeptLine) {
+    /// Offers a line whose questions are all answered to the next asker.
+    pub(super) fn keep(&self, kept: KeptLine) {
         let mut idle = self.idle.lock();
         if idle.iter().filter(|it| it.node == kept.node).count() < IDLE_LINES_PER_NODE {
             idle.push(kept);
@@ -91,7 +93,7 @@ impl KeptLines {
     }
 
     /// An idle line that still works.
-    fn take(&self, node: NodeId) -> Option<KeptLine> {
+    pub(super) fn take(&self, node: NodeId) -> Option<KeptLine> {
         let now = self.clock.monotonic();
         let mut idle = self.idle.lock();
         idle.retain(|it| now < it.expires_at);

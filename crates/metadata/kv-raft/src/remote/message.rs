@@ -4,6 +4,7 @@
 //!
 //! ```text
 //! question  version (1 byte: 1), history (8), 0 and a report (see `report.rs`) | 1 and what a replica is asked
+//!           | 2, the leader (16), count, followers (16 each), the body of an append; only on a line that was invited
 //! replica   asking replica: 0 | 1 id (16), asked replica (16), kind (1), body
 //!  1 append      vote, log id before, log id committed, count, entries: log id, kind (1), payload: bytes
 //!  2 vote, 3 pre-vote   vote, last log id, leadership transfer (1)
@@ -24,6 +25,7 @@
 //!  7 report      see `report.rs`
 //!  8 hashes      count, each: prefix: bytes, records (8), hash (8)
 //!  9 witnessed   witnesses
+//! 10 appended    count, each: follower (16), 0 and why: bytes | 1 and the body of an append; more follow until all have answered
 //! invitation  an empty text after the first answer of a line; see `kept.rs`
 //! witnesses term (8), leader (16), count, replicas (16 each)
 //! vote      term (8), replica (16), committed (1)
@@ -59,6 +61,8 @@ pub(super) enum Asked {
     Report(Report),
     /// Something that one of its replicas is to answer.
     Replica { from: Option<ReplicaId>, to: ReplicaId, ask: What },
+    /// One append for several of its replicas.
+    SharedAppend { from: ReplicaId, to: Vec<ReplicaId>, request: AppendRequest },
 }
 
 /// What a replica is asked.
@@ -77,6 +81,14 @@ pub(super) enum Answer {
     Report(Report),
     /// The replica is not there, or does not answer.
     None(String),
+    /// The answers of some of the replicas to a shared append.
+    Appended(Vec<FollowerAnswer>),
+}
+
+/// The answer of one replica to a shared append, or why it has none.
+pub(super) struct FollowerAnswer {
+    pub(super) follower: ReplicaId,
+    pub(super) outcome: Result<AppendAnswer, String>,
 }
 
 /// Why a message cannot be read, for people.
@@ -107,6 +119,14 @@ impl Question {
             Asked::Report(report) => {
                 out.0.put_u8(0);
                 write_report(&mut out, report);
+                return out.0.freeze();
+            }
+            Asked::SharedAppend { from, to, request } => {
+                out.0.put_u8(2);
+                write_replica(&mut out, *from);
+                out.count(to.len());
+                to.iter().for_each(|id| write_replica(&mut out, *id));
+                write_append(&mut out, request);
                 return out.0.freeze();
             }
             Asked::Replica { from, to, ask } => (from, to, ask),
@@ -158,15 +178,23 @@ impl Question {
     pub(super) fn decode(message: Bytes) -> Result<Self, Unread> {
         parsed(message, |input| {
             let history = HistoryId::from_u64(input.u64()?)?;
-            if !input.flag()? {
-                return Some(Self { history, what: Asked::Report(read_report(input)?) });
-            }
-            let from = match input.flag()? {
-                true => Some(read_replica(input)?),
-                false => None,
+            let what = match input.u8()? {
+                0 => Asked::Report(read_report(input)?),
+                1 => {
+                    let from = match input.flag()? {
+                        true => Some(read_replica(input)?),
+                        false => None,
+                    };
+                    Asked::Replica { from, to: read_replica(input)?, ask: read_what(input)? }
+                }
+                2 => Asked::SharedAppend {
+                    from: read_replica(input)?,
+                    to: input.all(read_replica)?,
+                    request: read_append(input)?,
+                },
+                _ => return None,
             };
-            let (to, ask) = (read_replica(input)?, read_what(input)?);
-            Some(Self { history, what: Asked::Replica { from, to, ask } })
+            Some(Self { history, what })
         })
     }
 }
@@ -182,16 +210,17 @@ impl Answer {
             }
             Self::Told(Told::Append(answer)) => {
                 out.0.put_u8(1);
-                match answer {
-                    AppendAnswer::Success => out.0.put_u8(0),
-                    AppendAnswer::PartialSuccess(upto) => {
-                        out.0.put_u8(1);
-                        write_log_id(&mut out, upto.as_ref());
-                    }
-                    AppendAnswer::Conflict => out.0.put_u8(2),
-                    AppendAnswer::HigherVote(vote) => {
-                        out.0.put_u8(3);
-                        write_vote(&mut out, vote);
+                write_appended(&mut out, answer);
+            }
+            Self::Appended(answers) => {
+                out.0.put_u8(10);
+                out.count(answers.len());
+                for FollowerAnswer { follower, outcome } in answers {
+                    write_replica(&mut out, *follower);
+                    out.0.put_u8(u8::from(outcome.is_ok()));
+                    match outcome {
+                        Ok(answer) => write_appended(&mut out, answer),
+                        Err(why) => out.bytes(why.as_bytes()),
                     }
                 }
             }
@@ -246,13 +275,7 @@ impl Answer {
         parsed(message, |input| {
             Some(match input.u8()? {
                 0 => Self::None(input.text()?),
-                1 => Self::Told(Told::Append(match input.u8()? {
-                    0 => AppendAnswer::Success,
-                    1 => AppendAnswer::PartialSuccess(read_log_id(input)?),
-                    2 => AppendAnswer::Conflict,
-                    3 => AppendAnswer::HigherVote(read_vote(input)?),
-                    _ => return None,
-                })),
+                1 => Self::Told(Told::Append(read_appended(input)?)),
                 2 => Self::Told(Told::Vote(VoteAnswer {
                     vote: read_vote(input)?,
                     vote_granted: input.flag()?,
@@ -274,6 +297,7 @@ impl Answer {
                 7 => Self::Report(read_report(input)?),
                 8 => Self::Told(Told::Hashes(input.all(read_range_hash)?)),
                 9 => Self::Told(Told::Witnessed(read_witnesses(input)?)),
+                10 => Self::Appended(input.all(read_follower_answer)?),
                 _ => return None,
             })
         })
@@ -317,6 +341,21 @@ fn write_append(out: &mut Out, request: &AppendRequest) {
         let log::Entry { kind, payload, .. } = encode_entry(entry.clone());
         out.0.put_u8(kind);
         out.bytes(&payload);
+    }
+}
+
+fn write_appended(out: &mut Out, answer: &AppendAnswer) {
+    match answer {
+        AppendAnswer::Success => out.0.put_u8(0),
+        AppendAnswer::PartialSuccess(upto) => {
+            out.0.put_u8(1);
+            write_log_id(out, upto.as_ref());
+        }
+        AppendAnswer::Conflict => out.0.put_u8(2),
+        AppendAnswer::HigherVote(vote) => {
+            out.0.put_u8(3);
+            write_vote(out, vote);
+        }
     }
 }
 
@@ -392,14 +431,34 @@ fn read_entry(input: &mut In) -> Option<Entry> {
     decode_entry(log::Entry { id: entry_id(&id), kind, payload }).ok()
 }
 
+fn read_append(input: &mut In) -> Option<AppendRequest> {
+    Some(AppendRequest {
+        vote: read_vote(input)?,
+        prev_log_id: read_log_id(input)?,
+        leader_commit: read_log_id(input)?,
+        entries: input.all(read_entry)?,
+    })
+}
+
+fn read_appended(input: &mut In) -> Option<AppendAnswer> {
+    Some(match input.u8()? {
+        0 => AppendAnswer::Success,
+        1 => AppendAnswer::PartialSuccess(read_log_id(input)?),
+        2 => AppendAnswer::Conflict,
+        3 => AppendAnswer::HigherVote(read_vote(input)?),
+        _ => return None,
+    })
+}
+
+fn read_follower_answer(input: &mut In) -> Option<FollowerAnswer> {
+    let follower = read_replica(input)?;
+    let outcome = if input.flag()? { Ok(read_appended(input)?) } else { Err(input.text()?) };
+    Some(FollowerAnswer { follower, outcome })
+}
+
 fn read_what(input: &mut In) -> Option<What> {
     Some(What::Ask(match input.u8()? {
-        1 => Ask::Append(AppendRequest {
-            vote: read_vote(input)?,
-            prev_log_id: read_log_id(input)?,
-            leader_commit: read_log_id(input)?,
-            entries: input.all(read_entry)?,
-        }),
+        1 => Ask::Append(read_append(input)?),
         2 => Ask::Vote(read_vote_request(input)?),
         3 => Ask::PreVote(read_vote_request(input)?),
         4 => Ask::Transfer(TransferRequest::new(

@@ -5,6 +5,7 @@
 mod kept;
 mod message;
 mod report;
+mod shared_append;
 #[cfg(test)]
 mod tests;
 
@@ -13,17 +14,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv::line::{Line, hear, say};
+use runtime::Clock;
 use tokio::sync::mpsc;
 use types::NodeId;
 
 use super::census::Report;
 use super::ids::{HistoryId, ReplicaId, ReplicaNode};
 use super::transport::{
-    Answering, Ask, Chunks, LocalTransport, Proposed, ReadIndex, SnapshotMeta, Told, Transport,
-    Unreached,
+    Answering, AppendRequest, AppendTarget, Ask, Chunks, LocalTransport, Proposed, ReadIndex,
+    SnapshotMeta, Told, Transport, Unreached, append_to_each,
 };
 use super::types::Vote;
 use message::{Answer, Asked, Question, What};
+use shared_append::SharedAppends;
 
 pub(super) use kept::KeptLines;
 
@@ -96,7 +99,35 @@ impl Transport for Remote {
         match self.lines.ask(node.node, question).await.map_err(Unreached)? {
             Answer::Told(told) => Ok(told),
             Answer::None(why) => Err(Unreached(why)),
-            Answer::Installed(_) | Answer::Report(_) => Err(mismatched()),
+            Answer::Installed(_) | Answer::Report(_) | Answer::Appended(_) => Err(mismatched()),
+        }
+    }
+
+    async fn append_together(
+        &self,
+        from: ReplicaId,
+        request: AppendRequest,
+        mut targets: Vec<AppendTarget>,
+    ) {
+        // Version 0.4 knows no shared append, and keeps no line.
+        let kept = targets.first().and_then(|target| self.lines.take(target.node.node));
+        let Some(mut kept) = kept else {
+            return append_to_each(self, from, request, targets).await;
+        };
+        let to = targets.iter().map(|target| target.id).collect();
+        let what = Asked::SharedAppend { from, to, request };
+        let question = Question { history: self.history, what }.encode();
+        match shared_append::exchange(&mut *kept.line, question, &mut targets).await {
+            Ok(Some(last)) => {
+                self.lines.keep(kept);
+                shared_append::deliver(last, &mut targets);
+            }
+            Ok(None) => {}
+            Err(why) => {
+                for target in targets {
+                    let _ = target.answer.send(Err(Unreached(why.clone())));
+                }
+            }
         }
     }
 
@@ -126,7 +157,7 @@ impl Transport for Remote {
         match exchange.await.map_err(Unreached)? {
             Answer::Installed(vote) => Ok(vote),
             Answer::None(why) => Err(Unreached(why)),
-            Answer::Told(_) | Answer::Report(_) => Err(mismatched()),
+            Answer::Told(_) | Answer::Report(_) | Answer::Appended(_) => Err(mismatched()),
         }
     }
 }
@@ -139,6 +170,7 @@ fn mismatched() -> Unreached {
 /// `swapped` for what there is to tell of this one. After `closing`, no further question is awaited.
 pub(super) async fn answer(
     local: &LocalTransport,
+    clock: &dyn Clock,
     history: HistoryId,
     swapped: impl Fn(Report) -> Report + Send,
     line: &mut dyn Line,
@@ -147,25 +179,31 @@ pub(super) async fn answer(
     let mut closing = std::pin::pin!(closing);
     let mut has_invited = false;
     let mut next = hear(line, QUESTION_MAX_BYTES).await?;
+    let mut shared_appends = SharedAppends::new(local, clock);
     while let Some(text) = next {
-        let mut carries_snapshot = false;
-        let answer = match Question::decode(text) {
-            Ok(question) if question.history != history => {
-                Err(Unreached(format!("metadata is of history {history} here")))
+        let asked = Question::decode(text).and_then(|question| match question.history == history {
+            true => Ok(question.what),
+            false => Err(format!("metadata is of history {history} here")),
+        });
+        match asked {
+            Ok(Asked::Report(report)) => {
+                say(line, Answer::Report(swapped(report)).encode()).await?
             }
-            Ok(Question { what: Asked::Report(report), .. }) => Ok(Answer::Report(swapped(report))),
-            Ok(Question { what: Asked::Replica { from, to, ask }, .. }) => {
-                carries_snapshot = matches!(ask, What::Snapshot(..));
-                reply(local, line, from, to, ask).await
+            Ok(Asked::SharedAppend { from, to, request }) => {
+                shared_appends.answer(line, from, to, request).await?;
             }
-            Err(why) => Err(Unreached(why)),
-        };
-        // The chunks of a snapshot may still follow a refusal, and must not be taken for questions.
-        let is_last = carries_snapshot || answer.is_err();
-        let answer = answer.unwrap_or_else(|Unreached(why)| Answer::None(why));
-        say(line, answer.encode()).await?;
-        if is_last {
-            break;
+            Ok(Asked::Replica { from, to, ask }) => {
+                let carries_snapshot = matches!(ask, What::Snapshot(..));
+                let answer = reply(local, line, from, to, ask).await;
+                // The chunks of a snapshot may still follow a refusal, and must not be taken for questions.
+                let is_last = carries_snapshot || answer.is_err();
+                let answer = answer.unwrap_or_else(|Unreached(why)| Answer::None(why));
+                say(line, answer.encode()).await?;
+                if is_last {
+                    break;
+                }
+            }
+            Err(why) => return say(line, Answer::None(why).encode()).await,
         }
         if !std::mem::replace(&mut has_invited, true) {
             kept::invite(line).await?;

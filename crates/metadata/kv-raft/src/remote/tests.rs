@@ -1,14 +1,15 @@
 //! Calls of one replica to another over a line: what each answer, and each silence, means to the one who asked.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use kv::line::{MESSAGE_MAX_BYTES, Peers, Wire};
 use parking_lot::Mutex;
 use runtime::SimClock;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 use types::{DriveId, NodeId};
 
-use super::super::transport::{Answering, ReadIndex};
+use super::super::transport::{Answering, AppendAnswer, ReadIndex};
 use super::super::types::StoredMembership;
 use super::*;
 
@@ -26,6 +27,8 @@ struct Taker {
     taken: Mutex<Vec<Bytes>>,
     /// Takes no more than this.
     most: usize,
+    /// An append waits for it.
+    disk: tokio::sync::Mutex<()>,
 }
 
 #[async_trait::async_trait]
@@ -39,6 +42,10 @@ impl Answering for Taker {
     }
 
     async fn answer(&self, from: Option<ReplicaId>, ask: Ask) -> Result<Told, Unreached> {
+        if let Ask::Append(_) = ask {
+            let _disk = self.disk.lock().await;
+            return Ok(Told::Append(AppendAnswer::Success));
+        }
         assert!(matches!((from, ask), (None, Ask::ReadIndex)));
         Ok(Told::ReadIndex(ReadIndex::At(5)))
     }
@@ -71,6 +78,7 @@ struct To {
     is_former_release: bool,
     laid: AtomicUsize,
     closing: Arc<Notify>,
+    clock: Arc<SimClock>,
 }
 
 #[async_trait::async_trait]
@@ -79,6 +87,7 @@ impl Peers for To {
         self.laid.fetch_add(1, Ordering::SeqCst);
         let (near, mut far) = Wire::pair();
         let local = self.local.clone();
+        let clock = self.clock.clone();
         let closing = self.closing.clone().notified_owned();
         let is_former_release = self.is_former_release;
         tokio::spawn(async move {
@@ -87,7 +96,7 @@ impl Peers for To {
                 let told = Answer::Told(Told::ReadIndex(ReadIndex::At(5)));
                 return say(&mut far, told.encode()).await;
             }
-            answer(&local, history(), |report| report, &mut far, closing).await
+            answer(&local, &*clock, history(), |report| report, &mut far, closing).await
         });
         Ok(Box::new(near))
     }
@@ -105,7 +114,7 @@ impl Conversation {
     fn new(far: To, replica: Arc<dyn Answering>) -> Self {
         far.local.add(id(2), &replica);
         let far = Arc::new(far);
-        let clock = Arc::new(SimClock::default());
+        let clock = far.clock.clone();
         let lines = KeptLines::new(far.clone(), clock.clone());
         let remote = Remote::new(Arc::default(), lines, history());
         Self { remote, far, clock, _replica: replica }
@@ -148,6 +157,68 @@ async fn a_line_carries_questions_until_it_expires_or_its_other_end_closes() {
 async fn each_question_to_the_former_release_gets_a_new_line() {
     let far = To { is_former_release: true, ..To::default() };
     assert_eq!(Conversation::new(far, Arc::new(Taker::default())).ask_thrice().await, 3);
+}
+
+type AwaitedAnswer = oneshot::Receiver<Result<Told, Unreached>>;
+
+impl Conversation {
+    /// Starts one append for the replicas 2 and 3.
+    async fn append_to_both(self: &Arc<Self>) -> [AwaitedAnswer; 2] {
+        let mut targets = Vec::new();
+        let awaited = [2, 3].map(|number| {
+            let (answer, awaited) = oneshot::channel();
+            targets.push(AppendTarget { id: id(number), node: ReplicaNode::default(), answer });
+            awaited
+        });
+        let vote = Vote::new_committed(3, id(1));
+        let request =
+            AppendRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
+        let talk = self.clone();
+        tokio::spawn(async move { talk.remote.append_together(id(1), request, targets).await });
+        settle().await;
+        awaited
+    }
+}
+
+fn has_succeeded(awaited: &mut AwaitedAnswer) -> bool {
+    matches!(awaited.try_recv(), Ok(Ok(Told::Append(AppendAnswer::Success))))
+}
+
+#[tokio::test]
+async fn a_shared_append_takes_one_line_and_a_slow_disk_delays_the_other_only_once() {
+    let talk = Arc::new(Conversation::new(To::default(), Arc::new(Taker::default())));
+    assert_eq!(talk.ask_thrice().await, 1);
+    let [mut first, mut absent] = talk.append_to_both().await;
+    assert!(has_succeeded(&mut first));
+    assert!(matches!(absent.try_recv(), Ok(Err(Unreached(why))) if why.contains("not open")));
+
+    let slow = Arc::new(Taker::default());
+    let answering: Arc<dyn Answering> = slow.clone();
+    talk.far.local.add(id(3), &answering);
+    for is_first_time in [true, false] {
+        let disk = slow.disk.lock().await;
+        let [mut first, mut second] = talk.append_to_both().await;
+        assert_eq!(has_succeeded(&mut first), !is_first_time);
+        talk.clock.advance(Duration::from_millis(8));
+        settle().await;
+        assert_eq!(has_succeeded(&mut first), is_first_time);
+        assert!(!has_succeeded(&mut second));
+        drop(disk);
+        settle().await;
+        assert!(has_succeeded(&mut second));
+    }
+    assert_eq!(talk.ask_thrice().await, 1);
+}
+
+#[tokio::test]
+async fn the_former_release_gets_an_append_for_each_replica() {
+    let far = To { is_former_release: true, ..To::default() };
+    let talk = Arc::new(Conversation::new(far, Arc::new(Taker::default())));
+    let laid = talk.ask_thrice().await;
+    for mut awaited in talk.append_to_both().await {
+        assert!(matches!(awaited.try_recv(), Ok(Ok(_))));
+    }
+    assert_eq!(talk.far.laid.load(Ordering::SeqCst), laid + 2);
 }
 
 /// Sends chunks to a replica that takes so many, and gives what comes of it and what it got.

@@ -11,8 +11,8 @@ use crate::log::{LogStore, entry_id};
 use crate::machine::RangeHash;
 use crate::snapshots;
 use crate::transport::{
-    Answering, AppendAnswer, AppendRequest, Ask, Chunks, SnapshotMeta, Told, Unreached, VoteAnswer,
-    VoteRequest, last_of,
+    Answering, AppendAnswer, AppendRequest, Ask, Chunks, Proposed, ReadIndex, SnapshotMeta, Told,
+    Unreached, VoteAnswer, VoteRequest, last_of,
 };
 use crate::types::{LeaderId, LogId, Vote};
 
@@ -122,7 +122,7 @@ impl Answering for Replica {
         {
             return Err(Unreached(format!("the replica {from} has lost entries")));
         }
-        Ok(match ask {
+        let told = match ask {
             Ask::Append(request) => Told::Append(self.append(request).await?),
             Ask::Vote(request) => Told::Vote(self.vote(request).await?),
             Ask::PreVote(request) => {
@@ -137,7 +137,17 @@ impl Answering for Replica {
             Ask::WitnessedIndex(seen) => Told::ReadIndex(self.reads.read_index(Some(seen)).await),
             Ask::Witness(asked) => Told::Witnessed(self.reads.witness(asked)),
             Ask::Hash(at) => Told::Hashes(self.hash_at(at).await.map_err(unreached)?),
-        })
+        };
+        let needed_index = match &told {
+            Told::ReadIndex(ReadIndex::At(index)) => Some(*index),
+            // The writer's next read will need it.
+            Told::Proposed(Proposed::Done(_)) => self.applied(),
+            _ => None,
+        };
+        if let Some((asker, index)) = from.zip(needed_index) {
+            self.followers.note_need(asker, index);
+        }
+        Ok(told)
     }
 
     fn follows(&self, leader: &LeaderId) -> bool {
