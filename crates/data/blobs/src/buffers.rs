@@ -1,4 +1,4 @@
-//! Recycles stripe buffers, so that a stream of stripes neither faults in nor zeroes fresh pages.
+//! Recycles the stripe buffers of writes, so that a stream of stripes neither faults in nor zeroes fresh pages.
 //!
 //! Not here: the budget that pays for buffers in use (`budget.rs`), and the huge pages that large bodies prefer (`slabs.rs`).
 
@@ -6,22 +6,15 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use types::BlobId;
 
-/// Most bytes of idle buffers for writes.
+/// Most bytes of idle buffers.
 const IDLE_BYTES: usize = 24 << 20;
-const FRAME_POOLS: usize = 8;
-/// Most bytes of idle buffers in each of the [`FramePools`].
-const IDLE_FRAMES_BYTES: usize = 1 << 20;
 
 /// Idle buffers.
+#[derive(Default)]
 pub(crate) struct BufferPool {
     state: Mutex<PoolState>,
-    idle_max_bytes: usize,
 }
-
-/// Pools for reads, which take a buffer for every frame. Several pools spread the locking, and one size needs no search.
-pub(crate) struct FramePools([Arc<BufferPool>; FRAME_POOLS]);
 
 #[derive(Default)]
 struct PoolState {
@@ -42,28 +35,7 @@ pub(crate) struct Buffer {
     _credit: Option<Credit>,
 }
 
-impl FramePools {
-    pub(crate) fn new() -> Self {
-        Self(std::array::from_fn(|_| Arc::new(BufferPool::new(IDLE_FRAMES_BYTES))))
-    }
-
-    /// The pool for the frames of `blob`.
-    pub(crate) fn of(&self, blob: BlobId) -> Arc<BufferPool> {
-        self.0[(blob.sequence % FRAME_POOLS as u64) as usize].clone()
-    }
-}
-
-impl Default for BufferPool {
-    fn default() -> Self {
-        Self::new(IDLE_BYTES)
-    }
-}
-
 impl BufferPool {
-    fn new(idle_max_bytes: usize) -> Self {
-        Self { state: Mutex::default(), idle_max_bytes }
-    }
-
     /// Returns a buffer of `size` bytes that holds `credit`.
     pub(crate) fn take(self: &Arc<Self>, size: usize, credit: Option<Credit>) -> Buffer {
         let mut state = self.state.lock();
@@ -90,7 +62,7 @@ impl BufferPool {
         state.idle_bytes += memory.len();
         state.idle.push_back(memory);
         let mut evicted = Vec::new();
-        while state.idle_bytes > self.idle_max_bytes
+        while state.idle_bytes > IDLE_BYTES
             && let Some(oldest) = state.idle.pop_front()
         {
             state.idle_bytes -= oldest.len();

@@ -16,7 +16,7 @@ use crate::states::{DriveStates, Known};
 use crate::topology::Topology;
 
 /// Once enough shards have taken a step, the others have this long to follow, or are left behind.
-const GRACE: Duration = Duration::from_secs(2);
+pub(crate) const GRACE: Duration = Duration::from_secs(2);
 /// The same for drives that were left behind a moment ago.
 const SHORT_GRACE: Duration = Duration::from_millis(50);
 /// How long that moment is.
@@ -158,13 +158,13 @@ impl Drives {
         drives.iter().map(|drive| self.states.round_trip(*drive)).collect()
     }
 
-    /// How long to wait for these drives, now that enough others are done.
-    pub(crate) fn grace(&self, drives: impl Iterator<Item = DriveId>) -> Duration {
+    /// How long to wait for these drives, now that enough others are done, which `took` so long.
+    pub(crate) fn grace(&self, drives: impl Iterator<Item = DriveId>, took: Duration) -> Duration {
         let (stragglers, now) = (self.stragglers.lock(), self.clock.monotonic());
         let is_straggler = |drive| stragglers.get(&drive).is_some_and(|&until| now < until);
         let grace_of = |drive| match is_straggler(drive) {
             true => SHORT_GRACE + self.states.round_trip(drive),
-            false => GRACE + GRACE_ROUND_TRIPS * self.states.round_trip(drive),
+            false => GRACE + took + GRACE_ROUND_TRIPS * self.states.round_trip(drive),
         };
         drives.map(grace_of).max().unwrap_or(SHORT_GRACE)
     }

@@ -10,11 +10,12 @@ use erasure::{BlobShape, Codec};
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
-use net::{Frame, ShardError, ShardId};
+use net::{Frame, FrameRun, ReadSource, ShardError, ShardId};
 use parking_lot::Mutex;
 use tracing::field::display;
 use tracing::{Instrument as _, Span, debug, error, warn};
 use types::BlobId;
+use types::limits::FRAME_BYTES;
 
 use super::distance::Distance;
 use super::latency::ReadKind;
@@ -48,7 +49,18 @@ pub(crate) struct Fetcher {
     unsure: bool,
     /// The start of the newest look-up that was followed. An older one could move a shard back to a drive that it has left.
     followed_at: Duration,
+    pub(crate) check: FrameCheck,
     has_waited: bool,
+    has_met_device: bool,
+}
+
+/// What proves that the full frames of a read are sound. Short frames, and the lengths of all, are always checked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FrameCheck {
+    /// The fetcher verifies their checksums.
+    Checksums,
+    /// The caller verifies the cipher's tags over all bytes that it uses.
+    Tags,
 }
 
 /// What all clones of a fetcher share.
@@ -100,7 +112,7 @@ struct Reply {
     took: Duration,
     /// Set unless the drive answered within the call.
     has_waited: bool,
-    frames: Result<Vec<Frame>, ShardError>,
+    frames: Result<FrameRun, ShardError>,
 }
 
 type Running = FuturesUnordered<BoxFuture<'static, Reply>>;
@@ -135,7 +147,9 @@ impl Fetcher {
             callbacks: Arc::new(callbacks),
             unsure: false,
             followed_at: Duration::ZERO,
+            check: FrameCheck::Checksums,
             has_waited: false,
+            has_met_device: false,
         }
     }
 
@@ -147,40 +161,48 @@ impl Fetcher {
         self.shape
     }
 
-    /// Whether any read so far had to wait for a disk, a thread or the network.
+    /// Whether a read of the last window had to wait for a disk, a thread or the network.
     pub(crate) fn has_waited(&self) -> bool {
         self.has_waited
     }
 
-    /// Whether a whole stripe needs a shard from behind a slow line.
-    pub(crate) fn is_behind_slow_line(&self) -> bool {
+    /// Whether any read so far went past a page cache. Later ones may be cached only because the kernel has read ahead.
+    pub(crate) fn has_met_device(&self) -> bool {
+        self.has_met_device
+    }
+
+    /// The round trip to the farthest of the shards that a whole stripe needs; zero if they are on this machine.
+    pub(crate) fn round_trip(&self) -> Duration {
         let usable = self.shards.iter().filter(|shard| shard.out.is_none());
         let drives = usable.filter_map(|shard| shard.place).map(|place| place.drive);
         let (local, remote): (Vec<_>, Vec<_>) =
             drives.partition(|drive| self.store.carrier.is_local(*drive));
         let needed = self.shape.geometry.data().saturating_sub(local.len());
         if needed == 0 {
-            return false;
+            return Duration::ZERO;
         }
-        let round_trips = self.store.drives.round_trips(&remote);
-        round_trips.into_iter().filter(|time| *time < SLOW_ROUND_TRIP).count() < needed
+        let mut round_trips = self.store.drives.round_trips(&remote);
+        round_trips.sort_unstable();
+        round_trips.get(needed - 1).copied().unwrap_or(SLOW_ROUND_TRIP)
     }
 
-    /// The bytes of `range` that lie in `stripes`, verified, in order.
+    /// The bytes of `range` that lie in `stripes`, in order.
     pub(crate) async fn fetch(
         &mut self,
         stripes: Range<u64>,
         range: &Range<u64>,
     ) -> Result<VecDeque<Bytes>, ReadError> {
-        self.window(stripes, range).await?.collect()
+        let stripes: Result<Vec<_>, ReadError> = self.window(stripes, range).await?.collect();
+        Ok(stripes?.into_iter().flatten().collect())
     }
 
-    /// The same, decoded piece by piece.
+    /// The same, decoded stripe by stripe.
     pub(crate) async fn window(
         &mut self,
         stripes: Range<u64>,
         range: &Range<u64>,
     ) -> Result<Window, ReadError> {
+        self.has_waited = false;
         let mut grid = self.grid(&stripes, range);
         let clock = self.store.runtime.clock.clone();
         let mut running = Running::new();
@@ -228,12 +250,11 @@ impl Fetcher {
             blob: self.id,
             shape: self.shape,
             codec: self.codec.clone(),
-            pool: self.store.frame_pools.of(self.id),
+            pool: self.store.frames.clone(),
             grid,
             range: range.clone(),
             first: stripes.start,
             stripes,
-            pieces: VecDeque::new(),
         })
     }
 
@@ -285,8 +306,8 @@ impl Fetcher {
             ask.stripes.clone().for_each(|row| grid.lost(ask.shard, row));
             return;
         };
-        let (carrier, clock) = (self.store.carrier.clone(), self.store.runtime.clock.clone());
-        let since = clock.monotonic();
+        let store = self.store.clone();
+        let since = store.runtime.clock.monotonic();
         let span = spans::shard_read(place.drive, place.index, ask.stripes.len());
         let late_after = self.store.latency.late_after(kind_of(&ask, grid));
         let judged_after = late_after;
@@ -301,7 +322,8 @@ impl Fetcher {
         let id = self.shard_id(place);
         running.push(Box::pin(async move {
             let (first, count) = (base + ask.stripes.start as u64, ask.stripes.len() as u32);
-            let mut read = carrier.read(place.drive, id, first, count).instrument(span.clone());
+            let read = store.carrier.read_pooled(place.drive, id, first, count, &store.frames);
+            let mut read = read.instrument(span.clone());
             let (frames, has_waited) = match (&mut read).now_or_never() {
                 Some(frames) => (frames, false),
                 None => (read.await, true),
@@ -309,7 +331,7 @@ impl Fetcher {
             if let Err(error) = &frames {
                 span.record("error", display(error));
             }
-            let took = clock.monotonic().saturating_sub(since);
+            let took = store.runtime.clock.monotonic().saturating_sub(since);
             Reply { ask, place, took, has_waited, frames }
         }));
     }
@@ -318,7 +340,8 @@ impl Fetcher {
         let Reply { ask, place, took, has_waited, frames } = reply;
         self.has_waited |= has_waited;
         match frames {
-            Ok(frames) => {
+            Ok(FrameRun { frames, source }) => {
+                self.has_met_device |= source == ReadSource::Device;
                 // Reads from the page cache would make every read of a disk seem late.
                 if has_waited {
                     self.store.latency.record(kind_of(&ask, grid), took);
@@ -365,8 +388,10 @@ impl Fetcher {
         let mut damaged = false;
         for row in ask.stripes.clone() {
             let stripe = base + row as u64;
+            let len = self.shape.frame_len(stripe);
+            let is_left_to_tags = self.check == FrameCheck::Tags && len == FRAME_BYTES;
             let sound = |frame: &Frame| {
-                frame.payload.len() == self.shape.frame_len(stripe) && frame.verifies(&id, stripe)
+                frame.payload.len() == len && (is_left_to_tags || frame.verifies(&id, stripe))
             };
             match frames.next().filter(sound) {
                 Some(frame) => grid.arrived(ask.shard, row, frame.payload),

@@ -16,6 +16,7 @@ mod fetch;
 mod latency;
 mod opener;
 mod pace;
+mod patience;
 mod plan;
 mod read;
 mod rebuild;
@@ -43,7 +44,7 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{Stream, StreamExt as _};
 use keys::frames::FrameCipher;
-use net::{ShardId, ShardTransport};
+use net::{FramePool, ShardId, ShardTransport};
 use parking_lot::Mutex;
 use placement::Layout;
 use runtime::Runtime;
@@ -61,11 +62,12 @@ pub use under_way::{ListedBlob, ListedWrite, WritePlaces};
 pub use void::{VoidCopy, VoidQueue};
 
 use crate::digest::Hasher;
-use buffers::{BufferPool, FramePools};
+use buffers::BufferPool;
 use cutter::{Allowance, BodyInput, Cutter};
 use distance::OwnZone;
 use drives::Drives;
 use latency::Latency;
+use read::ReadOrder;
 use under_way::WriteList;
 use writers::{What, Writers, Written};
 
@@ -151,7 +153,7 @@ struct Inner {
     sequence: AtomicU64,
     budget: Budget,
     pool: Arc<BufferPool>,
-    frame_pools: FramePools,
+    frames: FramePool,
     /// Bodies that are being cut.
     cutters: AtomicUsize,
     latency: Latency,
@@ -184,7 +186,7 @@ impl BlobStore {
             session,
             sequence: AtomicU64::new(1),
             pool: Arc::default(),
-            frame_pools: FramePools::new(),
+            frames: FramePool::default(),
             cutters: AtomicUsize::new(0),
             latency: Latency::default(),
             own_zone: OwnZone::default(),
@@ -355,7 +357,22 @@ impl BlobStore {
         on_damage: OnDamage,
         relocate: Option<Relocate>,
     ) -> Result<OutputStream, ReadError> {
-        read::open(self.inner.clone(), blob, range, (on_damage, relocate)).await
+        self.open_sealed(blob, None, range, on_damage, relocate).await
+    }
+
+    /// As [`Self::open`], and decrypts the bytes if there is a `cipher`. `range` is then one of the plaintext.
+    ///
+    /// # Errors
+    /// See [`ReadError`].
+    pub async fn open_sealed(
+        &self,
+        blob: StoredBlob,
+        cipher: Option<FrameCipher>,
+        range: Range<u64>,
+        on_damage: OnDamage,
+        relocate: Option<Relocate>,
+    ) -> Result<OutputStream, ReadError> {
+        read::open(self.inner.clone(), ReadOrder { blob, cipher, range, on_damage, relocate }).await
     }
 
     /// What pays for the blobs of a body of `len` bytes, a stripe at a time, all of them cut `like` the first.
@@ -367,17 +384,18 @@ impl BlobStore {
         ReadBase::acquire(&self.inner, len, like).await
     }
 
-    /// As [`Self::open`], but begins with the first poll and never waits for memory, because `base` pays: for the
+    /// As [`Self::open_sealed`], but begins with the first poll and never waits for memory, because `base` pays: for the
     /// blobs of one body, which are read one after the other.
     pub fn read(
         &self,
         blob: StoredBlob,
+        cipher: Option<FrameCipher>,
         range: Range<u64>,
         on_damage: OnDamage,
         relocate: Option<Relocate>,
         base: Arc<ReadBase>,
     ) -> OutputStream {
-        read::lazy(self.inner.clone(), blob, range, (on_damage, relocate), base)
+        read::lazy(self.inner.clone(), ReadOrder { blob, cipher, range, on_damage, relocate }, base)
     }
 
     fn next_id(&self) -> BlobId {

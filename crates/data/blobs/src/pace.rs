@@ -51,7 +51,9 @@ pub(crate) enum Source {
     /// The page cache answered at once.
     #[default]
     Memory,
-    /// A read waited for a disk or for a machine nearby.
+    /// Page caches answered, through another thread or a machine nearby. Windows of this many bytes keep that path busy.
+    Caches { window_bytes: usize },
+    /// A read waited for a disk, here or nearby.
     Drives,
     /// The drives lie behind a line with a long round trip.
     SlowLine,

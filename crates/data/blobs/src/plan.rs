@@ -19,7 +19,7 @@ enum Cell {
     Untouched,
     /// On its way.
     Asked,
-    /// Here and verified.
+    /// Here, and sound as far as the reader has checked.
     Here(Bytes),
     /// It cannot be had.
     Lost,
@@ -82,14 +82,15 @@ impl Grid {
         self.distances[shard]
     }
 
-    /// Drops the frames of a stripe that was consumed.
-    pub(crate) fn release(&mut self, stripe: usize) {
-        for shard in 0..self.trust.len() {
-            *self.cell_mut(shard, stripe) = Cell::Lost;
+    /// Takes out a frame that is here.
+    pub(crate) fn take(&mut self, shard: usize, stripe: usize) -> Option<Bytes> {
+        match std::mem::replace(self.cell_mut(shard, stripe), Cell::Lost) {
+            Cell::Here(payload) => Some(payload),
+            Cell::Untouched | Cell::Asked | Cell::Lost => None,
         }
     }
 
-    /// A verified frame has come, late or not.
+    /// A sound frame has come, late or not.
     pub(crate) fn arrived(&mut self, shard: usize, stripe: usize, payload: Bytes) {
         *self.cell_mut(shard, stripe) = Cell::Here(payload);
     }

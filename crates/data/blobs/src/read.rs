@@ -1,8 +1,8 @@
 //! Reads a range of a blob in windows of stripes. A window is fetched whole and verified before any of it is given out.
 //!
 //! While the drives answer from memory, the consumer's own task fetches small windows just in time, so the bytes stay in the
-//! processor's cache between reading, verifying and sending. Once a read has waited, tasks fetch ahead, in windows that follow
-//! the body's [`Pace`] and the budget. A paused client gives its windows back when memory is short.
+//! processor's cache between reading, verifying and sending. Once a read has waited, tasks fetch ahead. Their windows stay small
+//! while page caches answer, and otherwise follow the body's [`Pace`] and the budget. A paused client gives its windows back when memory is short.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -15,6 +15,7 @@ use bytes::Bytes;
 use erasure::{BlobShape, Geometry};
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, Stream, stream};
+use keys::frames::FrameCipher;
 use parking_lot::Mutex;
 use runtime::Clock;
 use tokio::task::coop;
@@ -22,10 +23,11 @@ use tracing::Instrument as _;
 use types::limits::FRAME_BYTES;
 
 use super::budget::{Budget, Held};
-use super::fetch::Fetcher;
+use super::fetch::{Fetcher, FrameCheck};
+use super::opener::{Piece, SealedRead, open_window};
 use super::pace::{Pace, Source, Stall};
+use super::states::SLOW_ROUND_TRIP;
 use super::task::Task;
-use super::window::Window;
 use super::{Inner, OnDamage, Relocate, StoredBlob};
 use crate::OutputStream;
 use crate::error::ReadError;
@@ -35,11 +37,17 @@ use crate::spans;
 const FIRST_BYTES: usize = 1 << 20;
 /// About how many bytes later windows have while no read has waited.
 const CACHED_BYTES: usize = 512 << 10;
+/// The least bytes of a window that page caches serve through another thread or machine.
+const NEARBY_BYTES: usize = 1 << 20;
+/// Such a window grows with the round trip, so that each carries this many bytes a second.
+const NEARBY_BYTES_PER_SECOND: f64 = 400e6;
+/// Such windows in flight.
+const NEARBY_WINDOWS: usize = 2;
 /// The largest window reads 4 MiB of each shard: a spinning disk then transfers for longer than it seeks.
 const WINDOW_MAX_STRIPES: usize = 64;
 /// The same limit for wide geometries.
 const WINDOW_MAX_BYTES: usize = 32 << 20;
-/// Windows in flight over a slow line. Elsewhere it is one, because two reads of one file make a disk seek between them.
+/// Windows in flight over a slow line. From disks nearby it is one, because two reads of one file make a disk seek between them.
 const SLOW_LINE_WINDOWS: usize = 3;
 /// The largest window that a paused client may keep when memory is short.
 const KEPT_MAX_BYTES: usize = 2 << 20;
@@ -75,8 +83,9 @@ impl ReadBase {
 
     /// A base for a later blob of the body, if that should begin now: it starts `distance` bytes ahead of the client.
     pub fn try_ahead(&self, distance: u64) -> Option<Arc<Self>> {
-        let windows = windows_in_flight(self.pace.source());
-        let max_bytes = windows * max_stripes(self.stripe_bytes) * self.stripe_bytes;
+        let source = self.pace.source();
+        let window_bytes = max_stripes(self.stripe_bytes) * self.stripe_bytes;
+        let max_bytes = windows_in_flight(source) * at_most_needed(source, window_bytes);
         if distance >= max_bytes as u64 {
             return None;
         }
@@ -99,37 +108,74 @@ fn max_stripes(stripe_bytes: usize) -> usize {
 fn windows_in_flight(source: Source) -> usize {
     match source {
         Source::Memory => 0,
+        Source::Caches { .. } => NEARBY_WINDOWS,
         Source::Drives => 1,
         Source::SlowLine => SLOW_LINE_WINDOWS,
     }
 }
 
+/// The bytes of a window that could have `bytes`. Only a disk or a slow line gains from a large one, which leaves the
+/// processor's cache before it is sent.
+fn at_most_needed(source: Source, bytes: usize) -> usize {
+    match source {
+        Source::Caches { window_bytes } => bytes.min(window_bytes),
+        Source::Memory | Source::Drives | Source::SlowLine => bytes,
+    }
+}
+
+/// Where the window of `bytes` came from that `fetcher` has just fetched.
+fn source_of(fetcher: &Fetcher, bytes: usize) -> Source {
+    if !fetcher.has_waited() && !fetcher.has_met_device() {
+        return Source::Memory;
+    }
+    // The round trip does not matter to a small body, and may take a probe to find out.
+    let round_trip = if bytes >= CACHED_BYTES { fetcher.round_trip() } else { Duration::ZERO };
+    if round_trip >= SLOW_ROUND_TRIP {
+        return Source::SlowLine;
+    }
+    if fetcher.has_met_device() {
+        return Source::Drives;
+    }
+    let in_flight_bytes = (round_trip.as_secs_f64() * NEARBY_BYTES_PER_SECOND) as usize;
+    Source::Caches { window_bytes: in_flight_bytes.max(NEARBY_BYTES) }
+}
+
+/// What to read.
+pub(crate) struct ReadOrder {
+    pub(crate) blob: StoredBlob,
+    pub(crate) cipher: Option<FrameCipher>,
+    /// Of the plaintext, if there is a cipher.
+    pub(crate) range: Range<u64>,
+    pub(crate) on_damage: OnDamage,
+    pub(crate) relocate: Option<Relocate>,
+}
+
+impl ReadOrder {
+    /// The bytes of the blob that hold the range.
+    fn stored_range(&self) -> Range<u64> {
+        let range = match &self.cipher {
+            Some(cipher) if !self.range.is_empty() => cipher.sealed_range(&self.range),
+            _ => self.range.clone(),
+        };
+        range.start..range.end.min(self.blob.len)
+    }
+}
+
 /// Begins now: the first window is here when this returns.
-pub(crate) async fn open(
-    store: Arc<Inner>,
-    blob: StoredBlob,
-    range: Range<u64>,
-    callbacks: (OnDamage, Option<Relocate>),
-) -> Result<OutputStream, ReadError> {
-    let len = range.end.min(blob.len).saturating_sub(range.start);
-    if len == 0 {
+pub(crate) async fn open(store: Arc<Inner>, order: ReadOrder) -> Result<OutputStream, ReadError> {
+    let range = order.stored_range();
+    if range.is_empty() {
         return Ok(Box::pin(stream::empty()));
     }
-    let base = ReadBase::acquire(&store, len, blob.geometry).await?;
-    let output = Output::new(Reader::new(store, blob, range, callbacks, base));
+    let base = ReadBase::acquire(&store, range.end - range.start, order.blob.geometry).await?;
+    let output = Output::new(Reader::new(store, order, base));
     std::future::poll_fn(|cx| output.reader.lock().poll_window(cx).map_ok(|_| ())).await?;
     Ok(Box::pin(output))
 }
 
 /// Begins with the first poll; `base` pays.
-pub(crate) fn lazy(
-    store: Arc<Inner>,
-    blob: StoredBlob,
-    range: Range<u64>,
-    callbacks: (OnDamage, Option<Relocate>),
-    base: Arc<ReadBase>,
-) -> OutputStream {
-    Box::pin(Output::new(Reader::new(store, blob, range, callbacks, base)))
+pub(crate) fn lazy(store: Arc<Inner>, order: ReadOrder, base: Arc<ReadBase>) -> OutputStream {
+    Box::pin(Output::new(Reader::new(store, order, base)))
 }
 
 /// A range of a blob, window by window.
@@ -138,7 +184,8 @@ struct Reader {
     /// Each window is fetched by a clone, which takes this one's place with what it has learned.
     fetcher: Fetcher,
     base: Arc<ReadBase>,
-    /// The bytes that the consumer has yet to take.
+    sealed: Option<Arc<SealedRead>>,
+    /// The stored bytes that the consumer has yet to take.
     range: Range<u64>,
     /// The stripes that no window covers yet.
     unplanned: Range<u64>,
@@ -163,52 +210,25 @@ struct Fetched {
 }
 
 struct PaidWindow {
-    window: Window,
+    pieces: VecDeque<Piece>,
+    /// The stripe behind its last one.
+    end: u64,
     bytes: usize,
-    credit: Option<Arc<Held>>,
-    /// The consumer gets copies, because a piece in the buffer of a paused connection would keep the whole window in memory.
-    is_copied: bool,
-}
-
-/// A piece that keeps its window paid for: a connection holds pieces, and so their buffers, until its client takes them.
-struct PaidPiece {
-    bytes: Bytes,
-    _credit: Arc<Held>,
-}
-
-impl AsRef<[u8]> for PaidPiece {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
-}
-
-impl PaidWindow {
-    fn next_piece(&mut self) -> Result<Bytes, ReadError> {
-        let bytes = self.window.next().unwrap_or(Err(ReadError::Corrupt))?;
-        if self.is_copied {
-            let mut buffer = self.window.pool.take(FRAME_BYTES, None);
-            buffer.as_mut()[..bytes.len()].copy_from_slice(&bytes);
-            return Ok(Bytes::from_owner(buffer).slice(..bytes.len()));
-        }
-        Ok(match self.credit.clone() {
-            Some(credit) => Bytes::from_owner(PaidPiece { bytes, _credit: credit }),
-            None => bytes,
-        })
-    }
+    _credit: Option<Held>,
 }
 
 impl Reader {
-    fn new(
-        store: Arc<Inner>,
-        blob: StoredBlob,
-        range: Range<u64>,
-        (on_damage, relocate): (OnDamage, Option<Relocate>),
-        base: Arc<ReadBase>,
-    ) -> Self {
-        let range = range.start..range.end.min(blob.len);
-        let fetcher = Fetcher::new(store.clone(), blob, on_damage, relocate);
+    fn new(store: Arc<Inner>, order: ReadOrder, base: Arc<ReadBase>) -> Self {
+        let range = order.stored_range();
+        let ReadOrder { blob, cipher, range: plain, on_damage, relocate } = order;
+        let sealed = cipher.map(|cipher| Arc::new(SealedRead { cipher, plain }));
+        let mut fetcher = Fetcher::new(store.clone(), blob, on_damage, relocate);
+        if sealed.is_some() {
+            fetcher.check = FrameCheck::Tags;
+        }
         Self {
             unplanned: stripes_of(fetcher.shape(), &range),
+            sealed,
             store,
             fetcher,
             base,
@@ -222,12 +242,12 @@ impl Reader {
 
     fn poll_piece(&mut self, cx: &mut Context<'_>) -> Poll<Result<Bytes, ReadError>> {
         let current = ready!(self.poll_window(cx))?;
-        let piece = current.next_piece()?;
-        self.current.take_if(|current| current.window.is_empty());
-        self.range.start += piece.len() as u64;
-        self.base.pace.taken(piece.len());
+        let piece = current.pieces.pop_front().ok_or(ReadError::Corrupt)?;
+        self.current.take_if(|current| current.pieces.is_empty());
+        self.base.pace.taken((piece.stored_end - self.range.start) as usize);
+        self.range.start = piece.stored_end;
         self.read_ahead();
-        Poll::Ready(Ok(piece))
+        Poll::Ready(Ok(piece.bytes))
     }
 
     /// The window with the next byte of the range, which is not empty.
@@ -264,14 +284,7 @@ impl Reader {
 
     fn take_in(&mut self, Fetched { fetcher, window, took }: Fetched) -> Result<(), ReadError> {
         let window = window?;
-        let source = match fetcher.has_waited() {
-            false => Source::Memory,
-            // The round trip does not matter to a small body, and may take a probe to find out.
-            true if window.bytes >= CACHED_BYTES && fetcher.is_behind_slow_line() => {
-                Source::SlowLine
-            }
-            true => Source::Drives,
-        };
+        let source = source_of(&fetcher, window.bytes);
         self.base.pace.fetched(window.bytes, took, source);
         self.source = Some(source);
         self.fetcher = fetcher;
@@ -294,7 +307,7 @@ impl Reader {
         let bytes = match (self.source, self.base.pace.source()) {
             (None, Source::Memory) => FIRST_BYTES,
             (Some(Source::Memory), _) => CACHED_BYTES,
-            _ => self.base.pace.lead_bytes(),
+            (_, source) => at_most_needed(source, self.base.pace.lead_bytes()),
         };
         let stripes = self.window_stripes(bytes);
         let paid = if stripes > 1 { self.pay(stripes) } else { None };
@@ -304,14 +317,14 @@ impl Reader {
     fn plan_ahead(&self) -> Option<WindowPlan> {
         let lead_bytes = self.base.pace.lead_bytes();
         let current_end = match &self.current {
-            Some(current) => current.window.stripes.end,
+            Some(current) => current.end,
             None => self.fetcher.shape().stripe_of(self.range.start),
         };
         let in_flight = self.unplanned.start.saturating_sub(current_end);
         if in_flight >= (lead_bytes / self.stripe_bytes()).max(1) as u64 {
             return None;
         }
-        self.pay(self.window_stripes(lead_bytes))
+        self.pay(self.window_stripes(at_most_needed(self.source?, lead_bytes)))
     }
 
     /// The stripes in a window of about `bytes`, halved until the budget can afford them.
@@ -336,15 +349,16 @@ impl Reader {
         let stripes = self.unplanned.start..self.unplanned.start + plan.stripes;
         self.unplanned.start = stripes.end;
         let bytes = plan.stripes as usize * self.stripe_bytes();
-        let is_copied = bytes > KEPT_MAX_BYTES && self.store.budget.is_short();
-        let credit = plan.credit.map(Arc::new);
+        let end = stripes.end;
+        let sealed = self.sealed.clone();
         let mut fetcher = self.fetcher.clone();
         let range = self.range.clone();
         let clock = self.store.runtime.clock.clone();
         Box::pin(async move {
             let began = clock.monotonic();
-            let window = fetcher.window(stripes, &range).await;
-            let window = window.map(|window| PaidWindow { window, bytes, credit, is_copied });
+            let pieces = open_window(&mut fetcher, stripes, &range, sealed.as_deref()).await;
+            let window =
+                pieces.map(|pieces| PaidWindow { pieces, end, bytes, _credit: plan.credit });
             Fetched { fetcher, window, took: clock.monotonic().saturating_sub(began) }
         })
     }

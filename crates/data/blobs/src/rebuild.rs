@@ -169,7 +169,8 @@ impl BlobStore {
         let fetcher = Fetcher::new(store.clone(), blob, on_damage, None);
         // A distant line may be narrow too, and a window that misses its deadline would fail at every attempt.
         let targets: Vec<DriveId> = wanted.iter().map(|(_, drive)| *drive).collect();
-        let window = match fetcher.is_behind_slow_line() || self.is_any_distant(&targets) {
+        let is_distant = fetcher.round_trip() >= SLOW_ROUND_TRIP || self.is_any_distant(&targets);
+        let window = match is_distant {
             true => least_window(shape),
             false => self.rebuild_window(shape, wanted.len()),
         };

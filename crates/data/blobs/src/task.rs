@@ -3,7 +3,6 @@
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use tokio::task::JoinHandle;
 use tracing::Instrument as _;
@@ -14,8 +13,7 @@ use crate::error::ReadError;
 /// Begins a lazy read now, so that its first bytes are here when the consumer reaches it. Dropping the stream stops it.
 pub fn prefetch(mut lazy: OutputStream) -> OutputStream {
     let begun = Task::spawn(async move {
-        // The piece waits as long as the client does. As a part of its window it would keep all of that in memory.
-        let first = lazy.next().await.map(|piece| Ok(Bytes::copy_from_slice(&piece?)));
+        let first = lazy.next().await;
         stream::iter(first).chain(lazy)
     });
     Box::pin(stream::once(begun).try_flatten())

@@ -6,24 +6,20 @@ use std::time::Duration;
 use erasure::{BlobShape, Geometry};
 use futures::StreamExt;
 use futures::channel::oneshot;
-use futures::future::OptionFuture;
 use futures::stream::FuturesUnordered;
-use net::{ShardError, ShardHeader, ShardId, ShardTransport, ShardWriter};
+use net::{DeliveryMeter, ShardError, ShardHeader, ShardId, ShardTransport, ShardWriter};
 use runtime::Clock;
 use tracing::{error, warn};
 use types::{BlobId, BucketId, DriveId};
 
 use super::cutter::Batch;
 use super::drives::Choice;
+use super::patience::{LaggardAllowance, Laggards, QUORUM_MAX, STEP_MAX};
 use super::{BlobSpec, Inner, ShardCopy, VoidCopy, copy_id};
 use crate::error::{BodyError, StoreError};
 use crate::spans::ShardWrite;
 use crate::under_way::ListedWrite;
 
-/// No step takes longer than this, however few shards have taken it.
-const STEP_MAX: Duration = Duration::from_secs(60);
-/// How long a step waits for a write quorum once enough shards have taken it to read the blob.
-const QUORUM_MAX: Duration = Duration::from_secs(20);
 /// How often a write that waits for its body checks that its shards still exist.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -59,6 +55,7 @@ pub(crate) struct Writers<'a> {
     /// Copies that may be durable, until it is settled which of them count.
     begun: Vec<VoidCopy>,
     listed: ListedWrite,
+    allowance: LaggardAllowance,
 }
 
 struct Shard {
@@ -128,6 +125,7 @@ impl<'a> Writers<'a> {
             fed: 0,
             any_full: false,
             begun: Vec::new(),
+            allowance: LaggardAllowance::default(),
             listed: ListedWrite::new(&store.under_way, choice.geometry, drives),
             choice,
         };
@@ -252,33 +250,32 @@ impl<'a> Writers<'a> {
         let (lost, alive): (Vec<Shard>, Vec<Shard>) =
             std::mem::take(&mut self.shards).into_iter().partition(Shard::is_lost);
         let mut used: HashSet<DriveId> = alive.iter().map(|shard| shard.drive).collect();
-        let mut behind: Vec<(ShardId, DriveId)> = Vec::new();
+        let mut behind = Laggards::default();
         let mut running = FuturesUnordered::new();
         let start =
             |shard: Shard, header: ShardHeader| shard.advance((&*carrier, &*clock), header, step);
         for shard in alive {
             self.note_begun(&shard, step);
-            behind.push((shard.id, shard.drive));
+            behind.add(shard.id, shard.drive, shard.delivery());
             let header = self.header(shard.id);
             running.push(start(shard, header));
         }
         self.shards = lost;
         let (mut done, mut awaited, mut timed_out) = (0, 0, false);
-        let mut grace = OptionFuture::from(None);
         let began = clock.monotonic();
-        let mut limit = std::pin::pin!(clock.sleep(STEP_MAX));
+        let mut limit = clock.sleep(STEP_MAX);
         while !timed_out && !running.is_empty() && self.may_go_on(done + running.len(), step) {
             tokio::select! {
                 biased;
                 Some(shard) = running.next() => {
-                    behind.retain(|(id, _)| *id != shard.id);
+                    behind.remove(shard.id);
                     if matches!(shard.state, State::Durable) {
                         self.store.drives.came_along(shard.drive);
                     }
                     match self.replace(&shard, &mut used) {
                         Some(new) => {
                             self.note_begun(&new, step);
-                            behind.push((new.id, new.drive));
+                            behind.add(new.id, new.drive, None);
                             let header = self.header(new.id);
                             running.push(start(new, header));
                         }
@@ -287,24 +284,38 @@ impl<'a> Writers<'a> {
                             self.shards.push(shard);
                         }
                     }
-                    if done >= data && done > awaited && awaited < quorum {
-                        let wait = match done >= quorum {
-                            true => self.store.drives.grace(behind.iter().map(|(_, drive)| *drive)),
-                            false => QUORUM_MAX,
-                        };
+                    if done > awaited && awaited < quorum {
+                        if done >= quorum {
+                            let took = clock.monotonic().saturating_sub(began);
+                            self.allowance.earn(took);
+                            let drives = behind.shards().map(|(_, drive)| drive);
+                            limit = clock.sleep(self.store.drives.grace(drives, took));
+                        } else if done >= data {
+                            limit = clock.sleep(QUORUM_MAX);
+                        }
                         awaited = done;
-                        grace = OptionFuture::from(Some(clock.sleep(wait)));
                     }
                 }
-                Some(()) = &mut grace => {
-                    grace = OptionFuture::from(None);
-                    timed_out = self.may_go_on(done, step);
+                () = &mut limit => {
+                    let further = if done >= quorum {
+                        self.allowance.extend(&mut behind)
+                    } else if behind.are_worth_another_wait() {
+                        Some(QUORUM_MAX)
+                    } else if self.may_go_on(done, step) {
+                        None
+                    } else {
+                        let rest = (began + STEP_MAX).saturating_sub(clock.monotonic());
+                        (!rest.is_zero()).then_some(rest)
+                    };
+                    match further {
+                        Some(wait) => limit = clock.sleep(wait),
+                        None => timed_out = true,
+                    }
                 }
-                () = &mut limit => timed_out = true,
             }
         }
         drop(running);
-        for (id, drive) in behind {
+        for (id, drive) in behind.shards() {
             // Those that nobody waits for, because there are too few anyway, have done nothing wrong.
             if timed_out {
                 let ago = clock.monotonic().saturating_sub(began);
@@ -375,6 +386,11 @@ impl Drop for Writers<'_> {
 impl Shard {
     fn is_lost(&self) -> bool {
         matches!(self.state, State::Lost(_))
+    }
+
+    fn delivery(&self) -> Option<DeliveryMeter> {
+        let State::Open(writer, _) = &self.state else { return None };
+        writer.delivery()
     }
 
     fn copy(&self) -> ShardCopy {

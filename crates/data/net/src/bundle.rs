@@ -151,10 +151,10 @@ impl Bundler {
     }
 
     async fn begin(&self, messages: Vec<Message>) -> Result<Box<dyn Call>, LinkError> {
-        let mut call = self.link.open().await?;
+        let mut call = self.link.open_brief().await?;
         for message in messages {
             // A node that has ended the call says why in its answer.
-            match call.send(message).await {
+            match call.send_with_next(message).await {
                 Err(LinkError::Cut(_)) => break,
                 sent => sent?,
             }

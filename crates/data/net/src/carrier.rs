@@ -1,10 +1,13 @@
 //! The carrier trait.
 
+use futures::FutureExt as _;
 use shards::{
-    Compacted, DriveStatus, Frame, Presence, ScrubBudget, ScrubSlice, ShardError, ShardHeader,
-    ShardId,
+    Compacted, DriveStatus, Frame, FramePool, FrameRun, Presence, ReadSource, ScrubBudget,
+    ScrubSlice, ShardError, ShardHeader, ShardId,
 };
 use types::{DriveId, RefillId};
+
+use crate::DeliveryMeter;
 
 /// Carries shard operations to the drives of a cluster, wherever they are.
 ///
@@ -26,7 +29,7 @@ pub trait ShardTransport: Send + Sync + 'static {
     }
 
     /// Reads `count` frames from `first` on (fewer at the end of the shard), in order and unverified: the
-    /// caller verifies. They are slices of few buffers.
+    /// caller verifies.
     async fn read(
         &self,
         drive: DriveId,
@@ -34,6 +37,22 @@ pub trait ShardTransport: Send + Sync + 'static {
         first: u64,
         count: u32,
     ) -> Result<Vec<Frame>, ShardError>;
+
+    /// As [`Self::read`], into buffers of `pool` where the carrier can choose them. It also says where the drive found the frames.
+    async fn read_pooled(
+        &self,
+        drive: DriveId,
+        id: ShardId,
+        first: u64,
+        count: u32,
+        _pool: &FramePool,
+    ) -> Result<FrameRun, ShardError> {
+        let mut read = self.read(drive, id, first, count);
+        Ok(match (&mut read).now_or_never() {
+            Some(frames) => FrameRun { frames: frames?, source: ReadSource::PageCache },
+            None => FrameRun { frames: read.await?, source: ReadSource::Device },
+        })
+    }
 
     /// The header of a shard, verified.
     async fn header(&self, drive: DriveId, id: ShardId) -> Result<ShardHeader, ShardError>;
@@ -95,4 +114,9 @@ pub trait ShardWriter: Send {
 
     /// Returns when the whole shard is durable: bytes, index entry and directory entry.
     async fn commit(self: Box<Self>) -> Result<(), ShardError>;
+
+    /// Shows how far its frames have come on their way to another machine, if the carrier knows that.
+    fn delivery(&self) -> Option<DeliveryMeter> {
+        None
+    }
 }

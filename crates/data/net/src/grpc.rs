@@ -1,53 +1,36 @@
 //! Calls over gRPC: one method for each service, a stream of messages both ways, on HTTP/2 over TLS.
 //!
-//! `framing` frames the messages; connections are hyper's, so that both transports share one TLS configuration and a peer is
-//! known before its first request is read. Hosts that want to join are led away by the name that they ask for, to where
-//! nothing else is answered, little is read and time is short. Not here: what the messages say.
+//! This is the caller's side, and `server` the other. `framing` frames the messages; connections are hyper's, so that both
+//! transports share one TLS configuration and a peer is known before its first request is read. Bulk takes a direct connection
+//! where it can (`direct.rs`). Not here: what the messages say.
 
 mod framing;
+pub(crate) mod server;
 
-use std::convert::Infallible;
 use std::error::Error;
-use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use http::{HeaderValue, Request, Response, Uri, header};
+use http::{HeaderValue, Request, Uri, header};
 use hyper::client::conn::http2 as client;
-use hyper::server::conn::http2 as server;
-use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use hyper_util::server::graceful::GracefulConnection;
-use outbound::dial::connect_tcp;
 use runtime::Clock;
-use rustls::pki_types::ServerName;
-use rustls::server::Acceptor;
-use rustls::{ClientConfig, ServerConfig};
-use tokio::io::BufReader;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
-use tokio::task::JoinSet;
-use tokio_rustls::server::TlsStream;
-use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
+use tokio::sync::{Semaphore, mpsc};
 
-use crate::address::NodeAddress;
+use crate::direct::{DirectDialer, DirectPool};
 use crate::identity::IdentityError;
 use crate::limits::{
-    CALL_BYTES_PER_SECOND, CONNECT_MAX, CONNECTION_WINDOW_BYTES, HANDSHAKES_MAX, HTTP2_FRAME_BYTES,
-    JOIN_MAX, JOIN_MESSAGE_MAX_BYTES, JOINERS_MAX, KEEP_ALIVE, KEEP_ALIVE_ROUND_TRIPS,
-    KEEP_ALIVE_TIMEOUT, MESSAGE_MAX_BYTES, REQUEST_WINDOW_BYTES, RESPONSE_WINDOW_BYTES,
-    ROUND_TRIP_MAX, TLS_RECEIVE_BYTES, TLS_SEND_BYTES,
+    CALL_BYTES_PER_SECOND, CONNECTION_WINDOW_BYTES, HTTP2_FRAME_BYTES, KEEP_ALIVE,
+    KEEP_ALIVE_ROUND_TRIPS, REQUEST_WINDOW_BYTES, RESPONSE_WINDOW_BYTES, ROUND_TRIP_MAX,
+    SILENT_MAX,
 };
-use crate::link::{
-    Call, Connections, Dial, Link, LinkError, Message, Refusal, cut, unreached, within,
-};
-use crate::listen::Serving;
+use crate::link::{Call, Connections, Dial, Link, LinkError, Message, Refusal, cut, unreached};
 use crate::pieces::Pieces;
-use crate::roster::Caller;
-use crate::service::{JOIN, Service};
-use crate::tls::{JOIN_NAME, Tls};
+use crate::silence::{shows_life, until_silent};
+use crate::socket::{SocketMeter, Traffic};
+use crate::tcp::TcpDialer;
 
 use framing::{MessageBody, MessageReader, STATUS};
 
@@ -55,22 +38,33 @@ use framing::{MessageBody, MessageReader, STATUS};
 /// what protects a server from strangers there would cut off our own.
 const DROPPED_CALLS: usize = 1 << 16;
 /// As ALPN names HTTP/2.
-const PROTOCOL: &[u8] = b"h2";
+pub(crate) const PROTOCOL: &[u8] = b"h2";
 const CONTENT_TYPE: HeaderValue = HeaderValue::from_static("application/grpc");
-
-type Socket = BufReader<TcpStream>;
+/// hyper only sends the pings. [`RoundTrip::until_silent`] judges the connection.
+const PING_TIMEOUT: Duration = Duration::from_secs(86_400);
 
 /// The round trip of a connection, as its TLS handshake took it.
 #[derive(Clone, Copy)]
-struct RoundTrip(Duration);
+pub(crate) struct RoundTrip(Duration);
 
 impl RoundTrip {
-    fn since(began: Duration, clock: &dyn Clock) -> Self {
+    pub(crate) fn since(began: Duration, clock: &dyn Clock) -> Self {
         Self(clock.monotonic().saturating_sub(began).min(ROUND_TRIP_MAX))
     }
 
-    fn ping_timeout(self) -> Duration {
-        KEEP_ALIVE_TIMEOUT + self.0 * KEEP_ALIVE_ROUND_TRIPS
+    fn silence_max(self) -> Duration {
+        SILENT_MAX + self.0 * KEEP_ALIVE_ROUND_TRIPS
+    }
+
+    /// Returns when the connection of `socket` has shown no life for too long. `each_look` runs about once a second.
+    async fn until_silent(self, socket: &SocketMeter, clock: &dyn Clock, each_look: impl Fn()) {
+        let mut last = Traffic::default();
+        let has_progressed = || {
+            each_look();
+            let now = socket.traffic().unwrap_or(last);
+            shows_life(std::mem::replace(&mut last, now), now)
+        };
+        until_silent(clock, self.silence_max(), has_progressed).await;
     }
 
     fn request_window_bytes(self) -> u32 {
@@ -86,53 +80,50 @@ pub(crate) struct GrpcLink {
 }
 
 impl GrpcLink {
+    /// `direct_places` limits the direct connections of this process.
     pub(crate) fn new(
-        address: NodeAddress,
-        name: ServerName<'static>,
+        tcp: &TcpDialer,
         service: &str,
-        mut config: ClientConfig,
-        clock: Arc<dyn Clock>,
+        direct_places: Arc<Semaphore>,
     ) -> Result<Self, IdentityError> {
-        let uri = format!("https://{}/{service}/Call", name.to_str());
+        let uri = format!("https://{}/{service}/Call", tcp.name.to_str());
         let uri = uri.parse().map_err(|_| IdentityError::Malformed("the node's name"))?;
-        config.alpn_protocols = vec![PROTOCOL.to_vec()];
-        let tls = TlsConnector::from(Arc::new(config));
-        let dialer = Dialer { address, name, tls, clock: clock.clone() };
-        Ok(Self { connections: Connections::new(dialer, clock), uri })
+        let direct = Arc::new(DirectDialer::new(tcp, service, direct_places));
+        let dialer = Dialer { tcp: tcp.speaking(PROTOCOL.to_vec()), direct };
+        Ok(Self { connections: Connections::new(dialer, tcp.clock.clone()), uri })
     }
 }
 
-/// Whose method `uri` names.
-fn service_of(uri: &Uri) -> Option<&str> {
-    uri.path().strip_prefix('/')?.strip_suffix("/Call")
+struct Dialer {
+    tcp: TcpDialer,
+    direct: Arc<DirectDialer>,
 }
 
-struct Dialer {
-    address: NodeAddress,
-    name: ServerName<'static>,
-    tls: TlsConnector,
-    clock: Arc<dyn Clock>,
+#[derive(Clone)]
+struct GrpcConnection {
+    sender: client::SendRequest<MessageBody>,
+    /// Only that of the connection for short calls is used.
+    direct: Arc<DirectPool>,
 }
 
 #[async_trait::async_trait]
 impl Dial for Dialer {
-    type Connection = client::SendRequest<MessageBody>;
+    type Connection = GrpcConnection;
 
-    async fn dial(&self) -> Result<Self::Connection, LinkError> {
-        let NodeAddress { host, port, .. } = &self.address;
-        let tcp = connect_tcp((host.as_str(), *port), &*self.clock).await.map_err(unreached)?;
-        let socket = Socket::with_capacity(TLS_RECEIVE_BYTES, tcp);
-        let began = self.clock.monotonic();
-        let mut stream = self.tls.connect(self.name.clone(), socket).await.map_err(unreached)?;
-        let round_trip = RoundTrip::since(began, &*self.clock);
-        stream.get_mut().1.set_buffer_limit(Some(TLS_SEND_BYTES));
+    async fn dial(&self) -> Result<GrpcConnection, LinkError> {
+        let clock = self.tcp.clock.clone();
+        let tcp = self.tcp.connect().await?;
+        let began = clock.monotonic();
+        let stream = self.tcp.shake_hands(tcp).await?;
+        let round_trip = RoundTrip::since(began, &*clock);
+        let socket = stream.get_ref().0.get_ref().meter();
         let (sender, connection) = client::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
             .initial_stream_window_size(RESPONSE_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .max_frame_size(HTTP2_FRAME_BYTES)
             .keep_alive_interval(KEEP_ALIVE)
-            .keep_alive_timeout(round_trip.ping_timeout())
+            .keep_alive_timeout(PING_TIMEOUT)
             .keep_alive_while_idle(true)
             .max_concurrent_reset_streams(DROPPED_CALLS)
             .max_local_error_reset_streams(None)
@@ -145,22 +136,48 @@ impl Dial for Dialer {
                 tracing::debug!(%error, "a connection broke");
             }
         });
-        Ok(sender)
+        let direct = DirectPool::new(self.direct.clone(), clock.clone());
+        tokio::spawn(cut_when_silent(socket, round_trip, direct.clone(), clock));
+        Ok(GrpcConnection { sender, direct })
     }
 
-    fn is_open(connection: &Self::Connection) -> bool {
-        !connection.is_closed()
+    fn is_open(connection: &GrpcConnection) -> bool {
+        !connection.sender.is_closed()
+    }
+}
+
+/// Watches a caller's connection until it has ended. Its silence ends the direct connections too. Any other end leaves their
+/// calls alone, because a node that stops in order lets them finish.
+async fn cut_when_silent(
+    socket: SocketMeter,
+    round_trip: RoundTrip,
+    direct: Arc<DirectPool>,
+    clock: Arc<dyn Clock>,
+) {
+    round_trip.until_silent(&socket, &*clock, || direct.expire()).await;
+    if !socket.is_gone() {
+        tracing::debug!("a silent connection is closed");
+        socket.cut();
+        direct.cut();
     }
 }
 
 #[async_trait::async_trait]
 impl Link for GrpcLink {
     async fn open(&self) -> Result<Box<dyn Call>, LinkError> {
-        self.begin(self.connections.short().await?)
+        self.begin(self.connections.short().await?.sender)
+    }
+
+    async fn open_brief(&self) -> Result<Box<dyn Call>, LinkError> {
+        let GrpcConnection { sender, direct } = self.connections.short().await?;
+        direct.open_if_idle().map_or_else(|| self.begin(sender), Ok)
     }
 
     async fn open_bulk(&self) -> Result<Box<dyn Call>, LinkError> {
-        self.begin(self.connections.bulk().await?)
+        match self.connections.short().await?.direct.open().await {
+            Some(call) => Ok(call),
+            None => self.begin(self.connections.bulk().await?.sender),
+        }
     }
 }
 
@@ -274,183 +291,6 @@ impl Call for GrpcCall {
     }
 }
 
-/// Accepts connections and answers calls on them until the listener closes, and returns when all have ended. They end at
-/// once when it is dropped.
-pub(crate) async fn accept(listener: TcpListener, tls: Tls, serving: Serving) {
-    let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
-    let next = async || (handshakes.clone().acquire_owned().await.ok(), listener.accept().await);
-    let door = Arc::new(Door::new(&tls, serving.clone()));
-    let mut connections = JoinSet::new();
-    loop {
-        let (handshake, accepted) = tokio::select! {
-            next = next() => next,
-            Some(_) = connections.join_next() => continue,
-            () = serving.closing() => break,
-        };
-        match accepted {
-            Ok((tcp, _)) => {
-                let door = door.clone();
-                connections.spawn(async move {
-                    if let Err(error) = door.enter(tcp, handshake).await {
-                        tracing::debug!(%error, "a connection ended");
-                    }
-                });
-            }
-            Err(error) => {
-                // Most often there are too many open files; those go away in time.
-                tracing::warn!(%error, "could not accept a connection");
-                serving.clock.sleep(ACCEPT_AGAIN).await;
-            }
-        }
-    }
-    drop(listener);
-    while connections.join_next().await.is_some() {}
-}
-
-/// After a failed accept.
-const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
-
-/// Where nodes and hosts that want to join part.
-struct Door {
-    nodes: Arc<ServerConfig>,
-    joining: Arc<ServerConfig>,
-    joiners: Semaphore,
-    serving: Serving,
-}
-
-impl Door {
-    fn new(tls: &Tls, serving: Serving) -> Self {
-        let speaking = |config: &ServerConfig| {
-            let mut config = config.clone();
-            config.alpn_protocols = vec![PROTOCOL.to_vec()];
-            Arc::new(config)
-        };
-        let (nodes, joining) = (speaking(&tls.server), speaking(&tls.joining));
-        Self { nodes, joining, joiners: Semaphore::new(JOINERS_MAX), serving }
-    }
-
-    async fn enter(
-        &self,
-        tcp: TcpStream,
-        handshake: Option<OwnedSemaphorePermit>,
-    ) -> Result<(), LinkError> {
-        tcp.set_nodelay(true).map_err(cut)?;
-        let clock = &*self.serving.clock;
-        let shaken = async {
-            let socket = Socket::with_capacity(TLS_RECEIVE_BYTES, tcp);
-            let hello = LazyConfigAcceptor::new(Acceptor::default(), socket).await.map_err(cut)?;
-            let began = clock.monotonic();
-            let joins = hello.client_hello().server_name() == Some(JOIN_NAME);
-            let full = |_| cut("too many hosts want to join at once");
-            let joiner = joins.then(|| self.joiners.try_acquire().map_err(full)).transpose()?;
-            let config = if joins { &self.joining } else { &self.nodes };
-            let stream = hello.into_stream(config.clone()).await.map_err(cut)?;
-            Ok::<_, LinkError>((stream, joiner, RoundTrip::since(began, clock)))
-        };
-        let (stream, joiner, round_trip) = within(clock, CONNECT_MAX, shaken).await?;
-        drop(handshake);
-        match joiner {
-            Some(_place) => self.join(stream, round_trip).await,
-            None => self.serve(stream, round_trip).await,
-        }
-    }
-
-    async fn serve(
-        &self,
-        mut stream: TlsStream<Socket>,
-        round_trip: RoundTrip,
-    ) -> Result<(), LinkError> {
-        stream.get_mut().1.set_buffer_limit(Some(TLS_SEND_BYTES));
-        let certificates = stream.get_ref().1.peer_certificates();
-        let caller = certificates.and_then(|it| Caller::new(it, self.serving.roster.clone()));
-        let caller = caller.ok_or_else(|| cut("the certificate names no node"))?;
-        let calls = self.serving.server.limits().calls_per_peer;
-        let service = service_fn(|request: Request<hyper::body::Incoming>| {
-            let service = service_of(request.uri()).and_then(Service::named);
-            let answerer = service.ok_or(Refusal::NotServed);
-            let answerer = answerer.and_then(|service| self.serving.answerer(&caller, service));
-            let answer = answerer.map(|answerer| move |call| answerer.answer(call));
-            ready(Ok::<_, Infallible>(respond(request, MESSAGE_MAX_BYTES, answer)))
-        });
-        let mut http = http2(round_trip);
-        http.initial_stream_window_size(round_trip.request_window_bytes())
-            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            .max_frame_size(HTTP2_FRAME_BYTES)
-            .max_concurrent_streams(calls)
-            .max_pending_accept_reset_streams(DROPPED_CALLS)
-            .max_local_error_reset_streams(None);
-        tokio::select! {
-            ended = self.to_its_end(http.serve_connection(TokioIo::new(stream), service)) => ended,
-            refusal = self.serving.refused(&caller) => Err(LinkError::Refused(refusal)),
-        }
-    }
-
-    async fn join(
-        &self,
-        stream: TlsStream<Socket>,
-        round_trip: RoundTrip,
-    ) -> Result<(), LinkError> {
-        let server = self.serving.server.clone();
-        let service = service_fn(move |request: Request<hyper::body::Incoming>| {
-            let joins = service_of(request.uri()) == Some(JOIN);
-            let join = if joins { server.joining() } else { Err(Refusal::NotServed) };
-            let answer = join.map(|join| move |call| async move { join.join(call).await });
-            ready(Ok::<_, Infallible>(respond(request, JOIN_MESSAGE_MAX_BYTES, answer)))
-        });
-        let mut http = http2(round_trip);
-        http.initial_stream_window_size(JOIN_MESSAGE_MAX_BYTES as u32)
-            .initial_connection_window_size(JOIN_MESSAGE_MAX_BYTES as u32)
-            .max_concurrent_streams(1);
-        tokio::select! {
-            ended = self.to_its_end(http.serve_connection(TokioIo::new(stream), service)) => ended,
-            () = self.serving.clock.sleep(JOIN_MAX) => Err(cut("a host took too long to join")),
-        }
-    }
-
-    /// Serves `connection` until it ends, or until the calls have ended that were under way when the listener closed.
-    async fn to_its_end(
-        &self,
-        connection: impl GracefulConnection<Error = hyper::Error>,
-    ) -> Result<(), LinkError> {
-        tokio::pin!(connection);
-        tokio::select! {
-            ended = &mut connection => return ended.map_err(|error| cut(why(&error))),
-            () = self.serving.closing() => connection.as_mut().graceful_shutdown(),
-        }
-        connection.await.map_err(|error| cut(why(&error)))
-    }
-}
-
-fn http2(round_trip: RoundTrip) -> server::Builder<TokioExecutor> {
-    let mut http = server::Builder::new(TokioExecutor::new());
-    http.timer(TokioTimer::new())
-        .keep_alive_interval(KEEP_ALIVE)
-        .keep_alive_timeout(round_trip.ping_timeout());
-    http
-}
-
-/// Has `answer` answer the call that `request` begins, unless it is refused.
-fn respond<F: Future<Output = ()> + Send + 'static>(
-    request: Request<hyper::body::Incoming>,
-    message_max_bytes: usize,
-    answer: Result<impl FnOnce(Box<dyn Call>) -> F, Refusal>,
-) -> Response<MessageBody> {
-    let mut response = Response::new(MessageBody::default());
-    response.headers_mut().insert(header::CONTENT_TYPE, CONTENT_TYPE);
-    match answer {
-        Ok(answer) => {
-            let (outgoing, messages) = mpsc::channel(1);
-            let reader = MessageReader::request(request.into_body(), message_max_bytes);
-            let call = GrpcCall { outgoing: Some(outgoing), incoming: Incoming::Open(reader) };
-            let mut answering = JoinSet::new();
-            answering.spawn(answer(Box::new(call)));
-            *response.body_mut() = MessageBody::response(messages, answering);
-        }
-        Err(refusal) => _ = response.headers_mut().insert(STATUS, status_of(refusal)),
-    }
-    response
-}
-
 #[cfg(test)]
 mod tests {
     use tonic::Code;
@@ -472,9 +312,9 @@ mod tests {
     fn only_a_slow_line_gets_a_larger_window_and_a_longer_timeout() {
         let near = RoundTrip(Duration::from_millis(2));
         assert_eq!(near.request_window_bytes(), 2 << 20);
-        assert!(near.ping_timeout() < Duration::from_millis(3100));
+        assert!(near.silence_max() < Duration::from_millis(5100));
         let far = RoundTrip(Duration::from_millis(500));
         assert_eq!(far.request_window_bytes(), 8 << 20);
-        assert_eq!(far.ping_timeout(), Duration::from_secs(7));
+        assert_eq!(far.silence_max(), Duration::from_secs(9));
     }
 }

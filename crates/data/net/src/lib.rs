@@ -1,8 +1,8 @@
 //! How nodes reach each other, and the drives of each other.
 //!
-//! A [`Link`] carries calls for one [`Service`] of a node over gRPC or QUIC; a [`Server`] answers them. Each node shows a
-//! certificate of the cluster's own authority; a host that has none can do nothing but ask for one ([`join_link`]).
-//! By [`Gossip`] they know who of them is alive.
+//! A [`Link`] carries calls for one [`Service`] of a node over gRPC or QUIC; a [`Server`] answers them. With gRPC, shards take
+//! *direct connections*, which have TLS but no HTTP/2. Each node shows a certificate of the cluster's own authority; a host that has
+//! none can do nothing but ask for one ([`join_link`]). By [`Gossip`] they know who of them is alive.
 //!
 //! Shards travel by a [`ShardTransport`]. In one process that is a direct call that copies nothing ([`LocalTransport`]); between
 //! machines it is a service as any other ([`RemoteTransport`], answered by a [`ShardServer`]). [`Routes`] knows which way leads
@@ -13,11 +13,14 @@ mod authority;
 mod bundle;
 mod carrier;
 pub mod conformance;
+mod direct;
+mod door;
 mod fingerprint;
 mod gossip;
 mod grpc;
 mod identity;
 pub mod interpose;
+mod landing;
 mod limits;
 mod link;
 mod listen;
@@ -31,7 +34,9 @@ mod serve;
 mod service;
 mod shard_server;
 mod silence;
+mod socket;
 mod succession;
+mod tcp;
 mod tls;
 mod wire;
 
@@ -39,7 +44,10 @@ use std::sync::Arc;
 
 use runtime::Clock;
 use rustls::pki_types::ServerName;
+use tokio::sync::Semaphore;
 use types::NodeId;
+
+use tcp::TcpDialer;
 
 pub use address::{InvalidAddress, NodeAddress, Transport};
 pub use authority::Authority;
@@ -47,8 +55,9 @@ pub use carrier::{ShardTransport, ShardWriter};
 pub use fingerprint::{Fingerprint, InvalidFingerprint};
 pub use gossip::{Facts, Gossip, Membership, NodeStatus, PeerReach, TooManyFacts};
 pub use identity::{Identity, IdentityError, PendingKey, Validity};
+pub use landing::FrameLanding;
 pub use limits::{Deadlines, ServeLimits};
-pub use link::{Call, Link, LinkError, Message, Refusal};
+pub use link::{Call, DeliveryMeter, Link, LinkError, Message, Refusal};
 pub use listen::Listener;
 pub use local::LocalTransport;
 pub use pieces::Pieces;
@@ -59,10 +68,10 @@ pub use serve::{Admits, Answer, Join, Server};
 pub use service::Service;
 pub use shard_server::ShardServer;
 pub use shards::{
-    Compacted, CopyEvidence, DriveState, DriveStatus, Frame, Presence, ScrubBudget, ScrubSlice,
-    Scrubbed, ShardError, ShardHeader, ShardId, frame,
+    Compacted, CopyEvidence, DriveState, DriveStatus, Frame, FramePool, FrameRun, Presence,
+    ReadSource, ScrubBudget, ScrubSlice, Scrubbed, ShardError, ShardHeader, ShardId, frame,
 };
-pub use tls::Tls;
+pub use tls::{Tls, has_aes_instructions};
 
 /// The way to `service` of `node`, which must prove to be that one, on connections of its own. Nothing is connected before
 /// the first call.
@@ -80,7 +89,8 @@ pub fn link(
     };
     Ok(match address.transport {
         Transport::Grpc => {
-            Arc::new(grpc::GrpcLink::new(address, name, service.name(), config, clock)?)
+            let tcp = TcpDialer { address, name, config: Arc::new(config), clock };
+            Arc::new(grpc::GrpcLink::new(&tcp, service.name(), tls.direct_places.clone())?)
         }
         Transport::Quic => Arc::new(quic::QuicLink::new(address, name, service, config, clock)?),
     })
@@ -110,6 +120,7 @@ fn link_for_joining(
     clock: Arc<dyn Clock>,
 ) -> Result<Arc<dyn Link>, IdentityError> {
     let name = ServerName::try_from(tls::JOIN_NAME).map_err(identity::unusable)?;
-    let config = tls::joiner(authority, clock.clone())?;
-    Ok(Arc::new(grpc::GrpcLink::new(address, name, service::JOIN, config, clock)?))
+    let config = Arc::new(tls::joiner(authority, clock.clone())?);
+    let tcp = TcpDialer { address, name, config, clock };
+    Ok(Arc::new(grpc::GrpcLink::new(&tcp, service::JOIN, Arc::new(Semaphore::new(0)))?))
 }

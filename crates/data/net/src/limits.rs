@@ -26,10 +26,28 @@ pub(crate) const SLICE_MAX: usize = 4096;
 
 /// A shard or a read of this size is bulk: it travels apart from the short calls.
 pub(crate) const BULK_MIN_BYTES: usize = 4 * FRAME_BYTES;
-/// Connections for bulk to one node. Each encrypts on one core at a time, and has its own congestion window.
+/// Connections of gRPC or QUIC for bulk to one node. Each encrypts on one core at a time, and has its own congestion window.
 pub(crate) const BULK_CONNECTIONS: usize = 4;
 /// A shorter piece of a message is copied next to its neighbours.
 pub(crate) const PIECE_MIN_BYTES: usize = 32 << 10;
+
+/// Most direct connections of a process in each direction. An idle one takes about 100 KiB at each end.
+pub(crate) const DIRECT_CONNECTIONS_MAX: usize = 1024;
+/// Most direct connections to one node. Further bulk shares the connections of gRPC.
+pub(crate) const DIRECT_PER_PEER: usize = 128;
+/// Brief calls cause no further direct connection to a node that has this many.
+pub(crate) const DIRECT_SPARE_MAX: usize = 8;
+/// A caller closes a direct connection that has been idle for so long.
+pub(crate) const DIRECT_IDLE_MAX: Duration = Duration::from_secs(60);
+/// After the handshake of a direct connection has failed, no other begins for so long.
+pub(crate) const DIRECT_PAUSE: Duration = Duration::from_secs(10);
+/// The kernel ends a direct connection whose bytes or probes are not taken for so long. A receiver that waits for its drive
+/// takes none either, so this is as long as the deadline of a transfer.
+pub(crate) const DIRECT_UNANSWERED_MAX: Duration = Duration::from_secs(30);
+/// The time in which a direct connection must finish a call that its caller has given up.
+pub(crate) const WIND_UP_MAX: Duration = Duration::from_secs(1);
+/// How often a server checks that the caller of a long call on a direct connection is still there.
+pub(crate) const HANG_UP_LOOK_EVERY: Duration = Duration::from_millis(500);
 
 /// What a caller may be ahead of the server in one call: a message, and what is on its way meanwhile. No budget counts
 /// these bytes, and a commit waits until the drive has written them, so only a slow line gets more.
@@ -54,10 +72,9 @@ pub(crate) const CONNECTION_WINDOW_BYTES: u32 = i32::MAX as u32;
 pub(crate) const CONNECT_MAX: Duration = Duration::from_secs(3);
 /// A ping goes out on every connection that often.
 pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(2);
-/// A connection whose ping is not answered for so long is dead: with [`KEEP_ALIVE`], a lost node is noticed in 5 s.
-pub(crate) const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Over TCP that timeout grows by this many round trips. A ping waits behind up to two frames of HTTP/2, and slow start
-/// needs six round trips for them.
+/// A connection that shows no life for so long is dead.
+pub(crate) const SILENT_MAX: Duration = Duration::from_secs(5);
+/// Over TCP that time grows by this many round trips, which the repetition of lost segments may take.
 pub(crate) const KEEP_ALIVE_ROUND_TRIPS: u32 = 8;
 /// Windows and timeouts follow the round trip up to this one.
 pub(crate) const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
@@ -111,7 +128,8 @@ const _: () = assert!(PAGE_MAX * 96 < MESSAGE_MAX_BYTES);
 const _: () =
     assert!((1 + HEARSAY_MAX) * (FACTS_MAX_BYTES + 10 * FACTS_MAX + 64) < GOSSIP_MESSAGE_MAX_BYTES);
 
-/// How long a call may take. When it takes longer, its drive is [`ShardError::Away`](crate::ShardError::Away).
+/// How long a call may take. When it takes longer, its drive is [`ShardError::Away`](crate::ShardError::Away). A shard on a
+/// direct connection gets the time again if a frame of it was delivered meanwhile.
 #[derive(Clone, Copy, Debug)]
 pub struct Deadlines {
     /// For a drive's figures: writes wait for those of all drives.
@@ -143,6 +161,8 @@ impl Default for Deadlines {
 pub struct ServeLimits {
     /// Calls of one peer for one service. A shard that is being written is a call for as long as its client's body takes.
     pub calls_per_peer: u32,
+    /// Direct connections of all peers. Further ones are refused, and their calls come over gRPC.
+    pub direct_connections: usize,
     /// Bytes that are on their way between drives and peers.
     pub bytes_under_way: usize,
     /// A call ends when its peer neither begins it nor takes what it is sent, or its drive accepts no frames, for so long.
@@ -151,6 +171,11 @@ pub struct ServeLimits {
 
 impl Default for ServeLimits {
     fn default() -> Self {
-        Self { calls_per_peer: 4096, bytes_under_way: 128 << 20, stalled: Duration::from_secs(30) }
+        Self {
+            calls_per_peer: 4096,
+            direct_connections: crate::direct::affordable_connections(),
+            bytes_under_way: 128 << 20,
+            stalled: Duration::from_secs(30),
+        }
     }
 }

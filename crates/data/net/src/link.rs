@@ -17,7 +17,9 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt, Shared};
 use parking_lot::Mutex;
 use runtime::Clock;
+use types::limits::FRAME_BYTES;
 
+use crate::landing::FrameLanding;
 use crate::limits::{BULK_CONNECTIONS, CONNECT_MAX};
 use crate::pieces::Pieces;
 
@@ -26,6 +28,11 @@ use crate::pieces::Pieces;
 pub trait Link: Send + Sync + 'static {
     /// Begins a call on the connection that is there, or on a new one.
     async fn open(&self) -> Result<Box<dyn Call>, LinkError>;
+
+    /// Begins a call that ends soon and is frequent. It takes a direct connection if one is idle, which costs less processor time.
+    async fn open_brief(&self) -> Result<Box<dyn Call>, LinkError> {
+        self.open().await
+    }
 
     /// Begins a call that moves many bytes, on another connection than those of [`Link::open`].
     async fn open_bulk(&self) -> Result<Box<dyn Call>, LinkError> {
@@ -41,7 +48,13 @@ pub trait Call: Send {
     /// Hands over a message. Returns when there is room for another; that it has arrived, only an answer can say.
     async fn send(&mut self, message: Message) -> Result<(), LinkError>;
 
-    /// Ends the messages of this side.
+    /// Like [`Call::send`], but the message may stay here to share a write with the next one. It leaves at the latest when this
+    /// side sends, waits for a message, or has answered the call.
+    async fn send_with_next(&mut self, message: Message) -> Result<(), LinkError> {
+        self.send(message).await
+    }
+
+    /// Ends the messages of this side. The other side may learn that only when this one waits for a message.
     fn finish(&mut self);
 
     /// The next message of the other side; `None` when it has ended.
@@ -50,6 +63,40 @@ pub trait Call: Send {
     /// Like [`Call::receive`], but leaves the message in the buffers in which it arrived.
     async fn receive_pieces(&mut self) -> Result<Option<Pieces>, LinkError> {
         Ok(self.receive().await?.map(Pieces::from))
+    }
+
+    /// Like [`Call::receive_pieces`]. A transport that can choose its buffers takes those for frames from `landing`.
+    async fn receive_frames(
+        &mut self,
+        _landing: &mut FrameLanding,
+    ) -> Result<Option<Pieces>, LinkError> {
+        self.receive_pieces().await
+    }
+
+    /// Shows how far this side's messages have come; `None` if the call shares its connection.
+    fn delivery(&self) -> Option<DeliveryMeter> {
+        None
+    }
+}
+
+/// Tells a transfer that crawls over a narrow line from one that hangs.
+#[derive(Clone)]
+pub struct DeliveryMeter {
+    delivered_bytes: Arc<dyn Fn() -> u64 + Send + Sync>,
+    /// At the last look; `None` before the first.
+    seen_bytes: Option<u64>,
+}
+
+impl DeliveryMeter {
+    /// Over a count of the bytes that have reached the other machine.
+    pub fn new(delivered_bytes: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
+        Self { delivered_bytes: Arc::new(delivered_bytes), seen_bytes: None }
+    }
+
+    /// The bytes that were delivered since the last look. The first look only starts the count.
+    pub fn advance(&mut self) -> u64 {
+        let now = (self.delivered_bytes)();
+        self.seen_bytes.replace(now).map_or(0, |before| now.saturating_sub(before))
     }
 }
 
@@ -121,6 +168,30 @@ pub(crate) async fn within<T, E: From<LinkError>>(
         biased;
         done = future => done,
         () = clock.sleep(limit) => Err(LinkError::Silent.into()),
+    }
+}
+
+/// As [`within`], but the limit starts again as long as `delivery` shows a frame's worth of progress in that time.
+pub(crate) async fn while_delivering<T, E: From<LinkError>>(
+    clock: &dyn Clock,
+    limit: Duration,
+    mut delivery: Option<DeliveryMeter>,
+    future: impl Future<Output = Result<T, E>>,
+) -> Result<T, E> {
+    let mut advance = move || delivery.as_mut().map_or(0, DeliveryMeter::advance);
+    let stalled = async {
+        advance();
+        loop {
+            clock.sleep(limit).await;
+            if advance() < FRAME_BYTES as u64 {
+                return;
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        done = future => done,
+        () = stalled => Err(LinkError::Silent.into()),
     }
 }
 
@@ -259,6 +330,23 @@ mod tests {
         fn is_open(connection: &Self::Connection) -> bool {
             connection.load(Ordering::Relaxed)
         }
+    }
+
+    #[tokio::test]
+    async fn a_deadline_starts_again_while_frames_are_delivered() {
+        let clock = SimClock::default();
+        let limit = Duration::from_secs(30);
+        let delivered = Arc::new(AtomicUsize::new(1 << 30));
+        let count = delivered.clone();
+        let meter = DeliveryMeter::new(move || count.load(Ordering::Relaxed) as u64);
+        let never = std::future::pending::<Result<(), LinkError>>();
+        let mut waiting = std::pin::pin!(while_delivering(&clock, limit, Some(meter), never));
+        for bytes in [FRAME_BYTES, FRAME_BYTES, FRAME_BYTES - 1] {
+            assert!(futures::poll!(&mut waiting).is_pending());
+            delivered.fetch_add(bytes, Ordering::Relaxed);
+            clock.advance(limit);
+        }
+        assert_eq!(waiting.now_or_never(), Some(Err(LinkError::Silent)));
     }
 
     #[tokio::test]

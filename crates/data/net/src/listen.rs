@@ -19,7 +19,7 @@ use crate::roster::{Caller, Occasion, Roster};
 use crate::serve::{Answerer, Join, Server};
 use crate::service::Service;
 use crate::tls::Tls;
-use crate::{grpc, quic};
+use crate::{door, quic};
 
 /// Ports that are tried when any will do: one that is free for TCP may be taken for UDP.
 const TRIES: usize = 16;
@@ -86,7 +86,7 @@ impl Listener {
             closing: closing.subscribe(),
         };
         let mut accepting = JoinSet::new();
-        accepting.spawn(grpc::accept(tcp, tls, serving));
+        accepting.spawn(door::accept(tcp, tls, serving));
         Ok(Self { address, clock, closing, accepting })
     }
 
@@ -109,7 +109,7 @@ impl Listener {
 
 fn accept(tcp: TcpListener, udp: Endpoint, tls: Tls, serving: Serving) -> JoinSet<()> {
     let mut accepting = JoinSet::new();
-    accepting.spawn(grpc::accept(tcp, tls, serving.clone()));
+    accepting.spawn(door::accept(tcp, tls, serving.clone()));
     accepting.spawn(quic::accept(udp, serving));
     accepting
 }
@@ -164,7 +164,9 @@ mod tests {
     use rustls::pki_types::ServerName;
 
     use super::*;
+    use crate::grpc::GrpcLink;
     use crate::link::{Call, Link, LinkError};
+    use crate::tcp::TcpDialer;
     use crate::tls::{JOIN_NAME, joiner};
     use crate::{Answer, NodeAddress, Transport};
 
@@ -213,7 +215,9 @@ mod tests {
         let (grpc, quic) = (to(Transport::Grpc), to(Transport::Quic));
         let service = Service::Cluster.name();
         let link = |name, service| {
-            grpc::GrpcLink::new(grpc.clone(), name, service, config.clone(), clock.clone())
+            let config = Arc::new(config.clone());
+            let tcp = TcpDialer { address: grpc.clone(), name, config, clock: clock.clone() };
+            GrpcLink::new(&tcp, service, tls.direct_places.clone())
         };
         let refused = heard(&link(name.clone(), service).expect("a link")).await;
         assert_eq!(refused, LinkError::Refused(Refusal::NotServed));

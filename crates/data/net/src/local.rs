@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::RwLock;
 use shards::{
-    Compacted, DriveState, DriveStatus, Frame, Presence, ScrubBudget, ScrubSlice, ShardError,
-    ShardHeader, ShardId, ShardSink, Store,
+    Compacted, DriveState, DriveStatus, Frame, FramePool, FrameRun, Presence, ScrubBudget,
+    ScrubSlice, ShardError, ShardHeader, ShardId, ShardSink, Store,
 };
 use types::{DriveId, RefillId};
 
@@ -94,6 +94,17 @@ impl ShardTransport for LocalTransport {
         count: u32,
     ) -> Result<Vec<Frame>, ShardError> {
         self.store(drive)?.read(id, first, count).await
+    }
+
+    async fn read_pooled(
+        &self,
+        drive: DriveId,
+        id: ShardId,
+        first: u64,
+        count: u32,
+        pool: &FramePool,
+    ) -> Result<FrameRun, ShardError> {
+        self.store(drive)?.read_pooled(id, first, count, pool).await
     }
 
     async fn header(&self, drive: DriveId, id: ShardId) -> Result<ShardHeader, ShardError> {

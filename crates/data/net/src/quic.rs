@@ -26,7 +26,7 @@ use crate::address::NodeAddress;
 use crate::identity::{IdentityError, unusable};
 use crate::limits::{
     CONNECT_MAX, CONNECTION_WINDOW_BYTES, DATAGRAM_MAX_BYTES, HANDSHAKES_MAX, KEEP_ALIVE,
-    KEEP_ALIVE_TIMEOUT, MESSAGE_MAX_BYTES, REQUEST_WINDOW_BYTES, RESPONSE_WINDOW_BYTES,
+    MESSAGE_MAX_BYTES, REQUEST_WINDOW_BYTES, RESPONSE_WINDOW_BYTES, SILENT_MAX,
     SOCKET_BUFFER_BYTES,
 };
 use crate::link::{
@@ -100,7 +100,11 @@ struct Dialed {
 
 /// Closes `connection` once nothing arrives on it any more.
 async fn close_when_silent(connection: &Connection, clock: &dyn Clock) {
-    until_silent(clock, || connection.stats().udp_rx.datagrams).await;
+    let received = || connection.stats().udp_rx.datagrams;
+    let mut known = received();
+    // Twice the usual idle timeout, so that a slow line keeps the longer one that it needs.
+    until_silent(clock, 2 * SILENT_MAX, || std::mem::replace(&mut known, received()) != known)
+        .await;
     if connection.close_reason().is_none() {
         tracing::debug!(peer = %connection.remote_address(), "a silent connection is closed");
         connection.close(SILENT, b"nothing arrives");
@@ -224,7 +228,6 @@ fn transport(calls: u32, window_bytes: u32) -> TransportConfig {
     // packet holds back even the news that a connection is closed.
     let mut congestion = CubicConfig::default();
     congestion.initial_window(10 * u64::from(DATAGRAM_MAX_BYTES));
-    let silence = KEEP_ALIVE + KEEP_ALIVE_TIMEOUT;
     let mut config = TransportConfig::default();
     config
         .max_concurrent_bidi_streams(calls.into())
@@ -232,7 +235,7 @@ fn transport(calls: u32, window_bytes: u32) -> TransportConfig {
         .stream_receive_window(window_bytes.into())
         .receive_window(CONNECTION_WINDOW_BYTES.into())
         .keep_alive_interval(Some(KEEP_ALIVE))
-        .max_idle_timeout(silence.try_into().ok())
+        .max_idle_timeout(SILENT_MAX.try_into().ok())
         .congestion_controller_factory(Arc::new(congestion))
         .mtu_discovery_config(Some(mtu));
     config

@@ -11,18 +11,19 @@ use std::time::Duration;
 
 use runtime::Clock;
 use shards::{
-    Compacted, DriveStatus, Frame, Presence, ScrubBudget, ScrubSlice, ShardError, ShardHeader,
-    ShardId,
+    Compacted, DriveStatus, Frame, FramePool, FrameRun, Presence, ReadSource, ScrubBudget,
+    ScrubSlice, ShardError, ShardHeader, ShardId,
 };
 use types::limits::{FRAME_BYTES, SHARD_FILE_MIN_BYTES};
 use types::{DriveId, RefillId};
 
 use crate::bundle::Bundler;
+use crate::landing::FrameLanding;
 use crate::limits::{BULK_MIN_BYTES, Deadlines, MESSAGE_FRAMES, PAGE_MAX};
-use crate::link::{Call, Link, LinkError, Message, within};
+use crate::link::{Call, DeliveryMeter, Link, LinkError, Message, while_delivering, within};
 use crate::pieces::Pieces;
 use crate::wire::{
-    self, Answer, Ask, Failure, Feed, Ids, List, Malformed, Operation, Read, Request, Scrub,
+    self, Answer, Ask, Failure, Feed, Frames, Ids, List, Malformed, Operation, Read, Request, Scrub,
 };
 use crate::{ShardTransport, ShardWriter};
 
@@ -51,9 +52,13 @@ impl RemoteTransport {
         operation: Operation,
         payload_bytes: u64,
     ) -> Result<Box<dyn Call>, LinkError> {
-        let is_bulk = payload_bytes >= BULK_MIN_BYTES as u64;
-        let mut call = if is_bulk { self.link.open_bulk() } else { self.link.open() }.await?;
-        call.send(wire::pack(&Request::new(drive, operation))).await?;
+        let opened = match payload_bytes {
+            0 => self.link.open(),
+            bytes if bytes < BULK_MIN_BYTES as u64 => self.link.open_brief(),
+            _ => self.link.open_bulk(),
+        };
+        let mut call = opened.await?;
+        call.send_with_next(wire::pack(&Request::new(drive, operation))).await?;
         Ok(call)
     }
 
@@ -78,7 +83,8 @@ impl RemoteTransport {
         id: ShardId,
         first: u64,
         count: u32,
-    ) -> Result<Vec<Frame>, Failure> {
+        pool: &FramePool,
+    ) -> Result<FrameRun, Failure> {
         let read = Operation::Read(Read { id: Some(id.into()), first, count });
         if count <= 1 {
             let question = vec![wire::pack(&Request::new(drive, read))];
@@ -89,11 +95,12 @@ impl RemoteTransport {
         }
         let mut call = self.begin(drive, read, u64::from(count) * FRAME_BYTES as u64).await?;
         call.finish();
-        let mut frames = Vec::new();
+        let mut landing = FrameLanding::pooled(pool.clone());
+        let mut run = no_frames();
         loop {
-            match answer(&mut *call).await? {
-                (Answer::Frames(heads), payloads) => frames.extend(wire::join(heads, payloads)?),
-                (Answer::Done(_), _) => return Ok(frames),
+            match reply_in(call.receive_frames(&mut landing).await?)? {
+                (Answer::Frames(heads), payloads) => extend(&mut run, heads, payloads)?,
+                (Answer::Done(_), _) => return Ok(run),
                 _ => return Err(UNEXPECTED.into()),
             }
         }
@@ -184,18 +191,33 @@ async fn twice_within<T, F: Future<Output = Result<T, Failure>>>(
     within(clock, limit, again).await
 }
 
+fn no_frames() -> FrameRun {
+    FrameRun { frames: Vec::new(), source: ReadSource::PageCache }
+}
+
+/// Appends the frames of one message.
+fn extend(run: &mut FrameRun, heads: Frames, payloads: Pieces) -> Result<(), Malformed> {
+    if !heads.are_cached {
+        run.source = ReadSource::Device;
+    }
+    run.frames.extend(wire::join(heads, payloads)?);
+    Ok(())
+}
+
 /// The last answer to a short question, and the frames before it. Fewer than `least` messages mean that the node gave up.
 async fn ask_bundled(
     bundler: &Arc<Bundler>,
     question: Vec<Message>,
     least: usize,
-) -> Result<(Answer, Vec<Frame>), Failure> {
+) -> Result<(Answer, FrameRun), Failure> {
     let heard = bundler.ask(question).await?;
-    let (is_whole, mut frames, mut last) = (heard.len() >= least, Vec::new(), None);
+    let is_whole = heard.len() >= least;
+    let mut frames = no_frames();
+    let mut last = None;
     for message in heard {
         last = match wire::unpack_reply(message)? {
             (Answer::Frames(heads), payloads) => {
-                frames.extend(wire::join(heads, payloads)?);
+                extend(&mut frames, heads, payloads)?;
                 None
             }
             (answer, _) => Some(answer),
@@ -209,7 +231,10 @@ async fn ask_bundled(
 const UNEXPECTED: Malformed = Malformed("an answer to something else");
 
 async fn answer(call: &mut dyn Call) -> Result<(Answer, Pieces), Failure> {
-    let message = call.receive_pieces().await?;
+    reply_in(call.receive_pieces().await?)
+}
+
+fn reply_in(message: Option<Pieces>) -> Result<(Answer, Pieces), Failure> {
     // The other side gave up without a word.
     let message = message.ok_or_else(|| LinkError::Cut("no answer".to_owned()))?;
     wire::unpack_reply(message)
@@ -256,7 +281,18 @@ impl ShardTransport for RemoteTransport {
         first: u64,
         count: u32,
     ) -> Result<Vec<Frame>, ShardError> {
-        let frames = || self.frames(drive, id, first, count);
+        Ok(self.read_pooled(drive, id, first, count, &FramePool::default()).await?.frames)
+    }
+
+    async fn read_pooled(
+        &self,
+        drive: DriveId,
+        id: ShardId,
+        first: u64,
+        count: u32,
+        pool: &FramePool,
+    ) -> Result<FrameRun, ShardError> {
+        let frames = || self.frames(drive, id, first, count, pool);
         twice_within(&*self.clock, self.deadlines.transfer, frames).await.map_err(heard(drive))
     }
 
@@ -434,8 +470,10 @@ impl ShardWriter for RemoteWriter {
         // Without frames one empty message is sent, because only sending shows that the call has ended.
         for _ in 0..frames.len().div_ceil(MESSAGE_FRAMES).max(1) {
             let message = wire::feed(frames.by_ref().take(MESSAGE_FRAMES).collect());
+            let delivery = self.call.delivery();
             let sent = self.call.send(message);
-            if let Err(error) = within(&*self.clock, self.deadlines.transfer, sent).await {
+            let sent = while_delivering(&*self.clock, self.deadlines.transfer, delivery, sent);
+            if let Err(error) = sent.await {
                 return Err(heard(self.drive)(self.why(error).await));
             }
         }
@@ -448,14 +486,19 @@ impl ShardWriter for RemoteWriter {
 
     async fn commit(mut self: Box<Self>) -> Result<(), ShardError> {
         let (clock, limit) = (self.clock.clone(), self.deadlines.commit);
+        let delivery = self.call.delivery();
         let exchange = async {
             let commit = wire::pack(&Feed { frames: None, commit: true });
-            if let Err(error) = self.call.send(commit).await {
+            if let Err(error) = self.call.send_with_next(commit).await {
                 return Err(self.why(error).await);
             }
             self.call.finish();
             self.outcome().await
         };
-        within(&*clock, limit, exchange).await.map_err(heard(self.drive))
+        while_delivering(&*clock, limit, delivery, exchange).await.map_err(heard(self.drive))
+    }
+
+    fn delivery(&self) -> Option<DeliveryMeter> {
+        self.call.delivery()
     }
 }

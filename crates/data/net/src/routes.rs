@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use parking_lot::RwLock;
 use shards::{
-    Compacted, DriveStatus, Frame, Presence, ScrubBudget, ScrubSlice, ShardError, ShardHeader,
-    ShardId,
+    Compacted, DriveStatus, Frame, FramePool, FrameRun, Presence, ScrubBudget, ScrubSlice,
+    ShardError, ShardHeader, ShardId,
 };
 use types::{DriveId, NodeId, RefillId};
 
@@ -74,6 +74,17 @@ impl ShardTransport for Routes {
         count: u32,
     ) -> Result<Vec<Frame>, ShardError> {
         self.to(drive)?.read(drive, id, first, count).await
+    }
+
+    async fn read_pooled(
+        &self,
+        drive: DriveId,
+        id: ShardId,
+        first: u64,
+        count: u32,
+        pool: &FramePool,
+    ) -> Result<FrameRun, ShardError> {
+        self.to(drive)?.read_pooled(drive, id, first, count, pool).await
     }
 
     async fn header(&self, drive: DriveId, id: ShardId) -> Result<ShardHeader, ShardError> {

@@ -8,13 +8,14 @@ use std::sync::Arc;
 use bytes::{Buf as _, Bytes};
 use futures::{StreamExt as _, TryFutureExt as _};
 use runtime::Clock;
-use shards::ShardHeader;
+use shards::{Frame, FramePool, FrameRun, ShardHeader};
 use tokio::sync::{Semaphore, SemaphorePermit};
-use types::limits::FRAME_BYTES;
+use types::limits::{FRAME_BYTES, SHARD_FILE_MIN_BYTES};
 use types::{DriveId, NodeId, RefillId};
 
 use crate::ShardTransport;
 use crate::bundle::{self, PartCall};
+use crate::landing::FrameLanding;
 use crate::limits::{MESSAGE_FRAMES, PAGE_MAX, READ_FRAMES, SLICE_MAX, ServeLimits};
 use crate::link::{Call, LinkError, Message, within};
 use crate::wire::{self, Answer, Ask, Empty, Failure, Feed, Operation, Read, Reply};
@@ -28,6 +29,7 @@ pub struct ShardServer {
     clock: Arc<dyn Clock>,
     limits: ServeLimits,
     room: Semaphore,
+    pool: FramePool,
 }
 
 #[async_trait::async_trait]
@@ -47,7 +49,7 @@ impl ShardServer {
         limits: ServeLimits,
     ) -> Self {
         let room = Semaphore::new(limits.bytes_under_way.div_ceil(UNIT_BYTES));
-        Self { carrier, clock, limits, room }
+        Self { carrier, clock, limits, room, pool: FramePool::default() }
     }
 
     /// Answers the question of a call, or all of its bundle.
@@ -83,12 +85,23 @@ impl ShardServer {
             Err(Failure::Link(error)) => return Err(error),
             Err(failure) => Answer::Failed(failure.of(drive).into()),
         };
-        self.say(call, wire::pack(&Reply { answer: Some(answer) })).await
+        self.say_with_next(call, wire::pack(&Reply { answer: Some(answer) })).await
     }
 
     /// A peer that does not take what it asked for must not keep it here.
     async fn say(&self, call: &mut dyn Call, message: Message) -> Result<(), LinkError> {
         within(&*self.clock, self.limits.stalled, call.send(message)).await
+    }
+
+    /// The same for a message that the next one, or the end of the call, follows at once.
+    async fn say_with_next(&self, call: &mut dyn Call, message: Message) -> Result<(), LinkError> {
+        within(&*self.clock, self.limits.stalled, call.send_with_next(message)).await
+    }
+
+    /// The same frames, whose buffers return to the pool when a drive or a socket is done with them.
+    fn lend(&self, frames: impl IntoIterator<Item = Frame>) -> Vec<Frame> {
+        let lend = |frame: Frame| Frame { payload: self.pool.lend(frame.payload), ..frame };
+        frames.into_iter().map(lend).collect()
     }
 
     async fn perform(
@@ -145,14 +158,20 @@ impl ShardServer {
         header: ShardHeader,
     ) -> Result<Answer, Failure> {
         let mut writer = self.carrier.create(drive, header).await?;
-        self.say(call, wire::pack(&Reply { answer: Some(Answer::Done(Empty {})) })).await?;
+        let created = wire::pack(&Reply { answer: Some(Answer::Done(Empty {})) });
+        self.say_with_next(call, created).await?;
+        let mut landing = match header.payload_len >= SHARD_FILE_MIN_BYTES {
+            true => FrameLanding::in_phase(self.pool.clone()),
+            false => FrameLanding::pooled(self.pool.clone()),
+        };
         // As long as it takes: behind the peer is a client that may be slow, and whether the peer lives is for the
         // connection to say.
-        while let Some(message) = call.receive_pieces().await? {
+        while let Some(message) = call.receive_frames(&mut landing).await? {
             let (Feed { frames, commit }, payloads) = wire::unpack(message)?;
             if let Some(heads) = frames {
                 let _room = self.room(payloads.remaining()).await;
-                let written = writer.write(wire::join(heads, payloads)?).err_into::<Failure>();
+                let written =
+                    writer.write(self.lend(wire::join(heads, payloads)?)).err_into::<Failure>();
                 // The peer's unsent frames hold its memory until this call ends, even after it has dropped the call.
                 within(&*self.clock, self.limits.stalled, written).await?;
             }
@@ -174,12 +193,18 @@ impl ShardServer {
         loop {
             let step = left.min(READ_FRAMES);
             let _room = self.room(step as usize * FRAME_BYTES).await;
-            let mut frames = self.carrier.read(drive, id, first, step).await?.into_iter();
+            let read = self.carrier.read_pooled(drive, id, first, step, &self.pool);
+            let FrameRun { frames, source } = read.await?;
+            let mut frames = frames.into_iter();
             (first, left) = (first.saturating_add(u64::from(step)), left - step);
             let is_last = left == 0 || frames.len() < step as usize;
             while frames.len() > 0 {
-                let some = frames.by_ref().take(MESSAGE_FRAMES).collect();
-                self.say(call, wire::answer_frames(some)).await?;
+                let some = self.lend(frames.by_ref().take(MESSAGE_FRAMES));
+                let message = wire::answer_frames(some, source);
+                match is_last && frames.len() == 0 {
+                    true => self.say_with_next(call, message).await?,
+                    false => self.say(call, message).await?,
+                }
             }
             if is_last {
                 return Ok(Answer::Done(Empty {}));

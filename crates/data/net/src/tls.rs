@@ -16,6 +16,9 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::client::{
     ResolvesClientCert, Resumption, verify_server_cert_signed_by_trust_anchor, verify_server_name,
 };
+use rustls::crypto::aws_lc_rs::cipher_suite::{
+    TLS13_AES_128_GCM_SHA256, TLS13_CHACHA20_POLY1305_SHA256,
+};
 use rustls::crypto::{CryptoProvider, aws_lc_rs, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
@@ -24,10 +27,10 @@ use rustls::sign::CertifiedKey;
 use rustls::time_provider::TimeProvider;
 use rustls::version::TLS13;
 use rustls::{
-    CertificateError, CipherSuite, ClientConfig, ConfigBuilder, DigitallySignedStruct,
-    DistinguishedName, Error, RootCertStore, ServerConfig, SignatureScheme, WantsVerifier,
+    CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, DistinguishedName, Error,
+    RootCertStore, ServerConfig, SignatureScheme, WantsVerifier,
 };
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use types::NodeId;
 
 use crate::fingerprint::Fingerprint;
@@ -51,12 +54,22 @@ pub struct Tls {
     pub(crate) notifying: Arc<ClientConfig>,
     /// For hosts that join, who show no certificate.
     pub(crate) joining: Arc<ServerConfig>,
+    /// The direct connections that all links of this node may still make.
+    pub(crate) direct_places: Arc<Semaphore>,
 }
 
 impl Tls {
     pub(crate) fn new(identity: &Identity, clock: Arc<dyn Clock>) -> Result<Self, IdentityError> {
+        Self::preferring(FastCipher::here(), identity, clock)
+    }
+
+    fn preferring(
+        cipher: FastCipher,
+        identity: &Identity,
+        clock: Arc<dyn Clock>,
+    ) -> Result<Self, IdentityError> {
         let own = Arc::new(Own(RwLock::new(Arc::new(identity.certified_key()?))));
-        let provider = provider();
+        let provider = provider(cipher);
         let roster = Roster::new(clock.clone(), identity.validity(), identity.authority()?);
         let roster = Arc::new(roster);
         let time = Arc::new(ByClock(clock));
@@ -67,8 +80,8 @@ impl Tls {
         };
         let server = builder()?.with_client_cert_verifier(verifier.clone());
         let mut server = unresumed(server.with_cert_resolver(own.clone()));
-        // A node of version 0.3 asks for AES-256 first.
-        server.ignore_client_order = true;
+        // The side without AES instructions decides, whether it calls or answers.
+        server.ignore_client_order = cipher == FastCipher::ChaCha20;
         let joining = builder()?.with_no_client_auth();
         let joining = unresumed(joining.with_cert_resolver(own.clone()));
         let calling = |verifier: Arc<dyn ServerCertVerifier>| {
@@ -86,6 +99,7 @@ impl Tls {
             client: calling(verifier)?,
             notifying: calling(Arc::new(AnyNode { authority: None, provider: provider.clone() }))?,
             joining: Arc::new(joining),
+            direct_places: Arc::new(Semaphore::new(crate::direct::affordable_connections())),
             own,
         })
     }
@@ -132,7 +146,7 @@ pub(crate) fn joiner(
     authority: Option<Fingerprint>,
     clock: Arc<dyn Clock>,
 ) -> Result<ClientConfig, IdentityError> {
-    let provider = provider();
+    let provider = provider(FastCipher::here());
     let builder = client(&provider, Arc::new(ByClock(clock)))?;
     let verifier = Arc::new(AnyNode { authority, provider });
     let mut config =
@@ -141,12 +155,39 @@ pub(crate) fn joiner(
     Ok(config)
 }
 
-/// Prefers AES-128, which takes 10 rounds instead of 14 and is as strong as the certificates' P-256. Passed by hand: a
-/// default for the whole process would be global state.
-fn provider() -> Arc<CryptoProvider> {
-    let mut provider = aws_lc_rs::default_provider();
-    provider.cipher_suites.sort_by_key(|it| it.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
-    Arc::new(provider)
+/// Whether this processor computes AES-GCM in hardware. Without that, ChaCha20 is several times as fast.
+pub fn has_aes_instructions() -> bool {
+    cfg_select! {
+        target_arch = "x86_64" => {
+            is_x86_feature_detected!("aes") && is_x86_feature_detected!("pclmulqdq")
+        }
+        // This feature includes the carry-less multiplication.
+        target_arch = "aarch64" => std::arch::is_aarch64_feature_detected!("aes"),
+        _ => false,
+    }
+}
+
+/// The cipher that is faster on a processor.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FastCipher {
+    Aes,
+    ChaCha20,
+}
+
+impl FastCipher {
+    fn here() -> Self {
+        if has_aes_instructions() { Self::Aes } else { Self::ChaCha20 }
+    }
+}
+
+/// Offers ChaCha20 and AES-128, which takes 10 rounds instead of AES-256's 14 and is as strong as the certificates' P-256.
+/// Passed by hand: a default for the whole process would be global state.
+fn provider(first: FastCipher) -> Arc<CryptoProvider> {
+    let mut cipher_suites = vec![TLS13_AES_128_GCM_SHA256, TLS13_CHACHA20_POLY1305_SHA256];
+    if first == FastCipher::ChaCha20 {
+        cipher_suites.reverse();
+    }
+    Arc::new(CryptoProvider { cipher_suites, ..aws_lc_rs::default_provider() })
 }
 
 fn client(
@@ -360,5 +401,40 @@ impl TimeProvider for ByClock {
 impl fmt::Debug for ByClock {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("ByClock")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use runtime::SimClock;
+    use rustls::CipherSuite;
+    use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+    use super::*;
+    use crate::Authority;
+
+    #[tokio::test]
+    async fn chacha20_is_chosen_when_either_side_lacks_aes_instructions() {
+        use FastCipher::{Aes, ChaCha20};
+        let clock = Arc::new(SimClock::default());
+        let authority = Authority::create("c1").unwrap();
+        let node = NodeId::new(1);
+        let identity = authority.issue(node, Duration::from_secs(86_400), clock.now()).unwrap();
+        let tls = |cipher| Tls::preferring(cipher, &identity, clock.clone()).unwrap();
+        for (caller, server, expected) in [
+            (Aes, Aes, CipherSuite::TLS13_AES_128_GCM_SHA256),
+            (Aes, ChaCha20, CipherSuite::TLS13_CHACHA20_POLY1305_SHA256),
+            (ChaCha20, Aes, CipherSuite::TLS13_CHACHA20_POLY1305_SHA256),
+        ] {
+            let (near, far) = tokio::io::duplex(64 << 10);
+            let name = crate::identity::server_name(node).unwrap();
+            let (connected, accepted) = tokio::join!(
+                TlsConnector::from(tls(caller).client).connect(name, near),
+                TlsAcceptor::from(tls(server).server).accept(far),
+            );
+            accepted.unwrap();
+            let suite = connected.unwrap().get_ref().1.negotiated_cipher_suite();
+            assert_eq!(suite.map(|it| it.suite()), Some(expected));
+        }
     }
 }

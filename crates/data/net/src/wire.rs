@@ -8,7 +8,7 @@ mod convert;
 mod messages;
 
 use bytes::{Buf, Bytes, BytesMut};
-use shards::{Frame, ShardError};
+use shards::{Frame, ReadSource, ShardError};
 use types::DriveId;
 use types::limits::FRAME_BYTES;
 
@@ -137,8 +137,9 @@ pub(crate) fn feed_whole(frames: Vec<Frame>) -> Message {
 }
 
 /// Frames that a server has read.
-pub(crate) fn answer_frames(frames: Vec<Frame>) -> Message {
+pub(crate) fn answer_frames(frames: Vec<Frame>, source: ReadSource) -> Message {
     let (frames, payloads) = split(frames);
+    let frames = Frames { are_cached: source == ReadSource::PageCache, ..frames };
     pack_with(&Reply { answer: Some(Answer::Frames(frames)) }, payloads)
 }
 
@@ -148,12 +149,12 @@ fn split(frames: Vec<Frame>) -> (Frames, Vec<Bytes>) {
     // Room for the head too.
     let mut payloads = Vec::with_capacity(frames.len() + 1);
     payloads.extend(frames.into_iter().map(|frame| frame.payload));
-    (Frames { lens, checksums }, payloads)
+    (Frames { lens, checksums, are_cached: false }, payloads)
 }
 
 /// The frames of a message: slices of it.
 pub(crate) fn join(heads: Frames, mut payloads: impl Buf) -> Result<Vec<Frame>, Malformed> {
-    let Frames { lens, checksums } = heads;
+    let Frames { lens, checksums, .. } = heads;
     let total = lens.iter().map(|len| *len as usize).sum::<usize>();
     let fits = lens.iter().all(|len| *len as usize <= FRAME_BYTES);
     if lens.len() != checksums.len() || !fits || total != payloads.remaining() {
@@ -188,8 +189,10 @@ mod tests {
         assert_eq!(whole(&message), golden);
         let (head, payloads) = unpack::<Feed>(whole(&message)).expect("a message");
         assert_eq!(join(head.frames.expect("frames"), payloads), Ok(frames.clone()));
-        let (head, payloads) = unpack::<Reply>(whole(&answer_frames(frames.clone()))).expect("one");
+        let answer = answer_frames(frames.clone(), ReadSource::PageCache);
+        let (head, payloads) = unpack::<Reply>(whole(&answer)).expect("one");
         let Some(Answer::Frames(heads)) = head.answer else { panic!("no frames") };
+        assert!(heads.are_cached);
         assert_eq!(join(heads, payloads), Ok(frames));
     }
 
@@ -201,6 +204,7 @@ mod tests {
         let heads = |lens: &[u32], checksums: &[u64]| Frames {
             lens: lens.to_vec(),
             checksums: checksums.to_vec(),
+            are_cached: false,
         };
         let payload = Bytes::from_static(b"abc");
         for wrong in

@@ -1,5 +1,6 @@
 //! The carriers between machines, each test over every transport. Nothing leaves the loopback interface.
 
+use crate::line::Line;
 use crate::probe;
 use std::collections::HashMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -39,6 +40,15 @@ fn tls(authority: &Authority, node: NodeId) -> Tls {
     authority.issue(node, DAY, clock.now()).expect("issued").tls(clock).expect("usable")
 }
 
+/// How large shards travel.
+#[derive(Clone, Copy)]
+enum Way {
+    Direct,
+    /// The server refuses direct connections, as version 0.4 does.
+    Grpc,
+    Quic,
+}
+
 /// A gateway and a data node of one cluster.
 struct Pair {
     transport: Transport,
@@ -50,12 +60,17 @@ struct Pair {
 }
 
 impl Pair {
-    fn new(transport: Transport) -> Self {
+    fn new(way: Way) -> Self {
         let authority = Authority::create("c1").expect("made");
         let data = authority.issue(DATA, DAY, clock().now()).expect("issued");
         let pem = data.to_pem().to_string();
         let data = data.tls(clock()).expect("usable");
-        let limits = ServeLimits::default();
+        let usual = ServeLimits::default();
+        let (transport, limits) = match way {
+            Way::Direct => (Transport::Grpc, usual),
+            Way::Grpc => (Transport::Grpc, ServeLimits { direct_connections: 0, ..usual }),
+            Way::Quic => (Transport::Quic, usual),
+        };
         Self { transport, gateway: tls(&authority, GATEWAY), data, pem, limits }
     }
 
@@ -135,8 +150,8 @@ fn frames(header: &ShardHeader, numbers: std::ops::Range<u64>) -> Vec<Frame> {
     numbers.map(|number| Frame::seal(&header.id, number, payload.clone())).collect()
 }
 
-async fn conforms(transport: Transport) {
-    let pair = Pair::new(transport);
+async fn conforms(way: Way) {
+    let pair = Pair::new(way);
     let listener = pair.serve(store()).await;
     let carrier = pair.carrier(listener.address().port(), Deadlines::default());
     net::conformance::run(&carrier, DRIVE, DriveId::new(6)).await;
@@ -153,8 +168,8 @@ async fn write_whole(
 }
 
 /// More bytes than a message holds, both ways; every third shard is for a drive that the node lacks.
-async fn small_shards_in_bundles_each_get_their_own_answer(transport: Transport) {
-    let pair = Pair::new(transport);
+async fn small_shards_in_bundles_each_get_their_own_answer(way: Way) {
+    let pair = Pair::new(way);
     let listener = pair.serve(store()).await;
     let carrier = &pair.carrier(listener.address().port(), Deadlines::default());
     let one = async |sequence| {
@@ -174,8 +189,8 @@ async fn small_shards_in_bundles_each_get_their_own_answer(transport: Transport)
     futures::future::join_all((1..=120).map(one)).await;
 }
 
-async fn routes_conform(transport: Transport) {
-    let pair = Pair::new(transport);
+async fn routes_conform(way: Way) {
+    let pair = Pair::new(way);
     let listener = pair.serve(store()).await;
     let remote = Arc::new(pair.carrier(listener.address().port(), Deadlines::default()));
     let routes = Routes::new(Arc::new(LocalTransport::new(HashMap::new())));
@@ -189,17 +204,17 @@ async fn routes_conform(transport: Transport) {
     net::conformance::run(&routes, DRIVE, DriveId::new(6)).await;
 }
 
-async fn strangers_are_refused(transport: Transport) {
-    let pair = Pair::new(transport);
+async fn strangers_are_refused(way: Way) {
+    let pair = Pair::new(way);
     let probe = Arc::new(Probe::new(Mode::Answers));
     let listener = pair.serve(probe.clone()).await;
     let port = listener.address().port();
     let (id, away) = (header(1, 1).id, Err(ShardError::Away(DRIVE)));
 
     let other = tls(&Authority::create("c1").expect("made"), GATEWAY);
-    let stranger = carrier(transport, port, &other, DATA, Deadlines::default());
+    let stranger = carrier(pair.transport, port, &other, DATA, Deadlines::default());
     assert_eq!(stranger.delete(DRIVE, id).await, away, "a certificate of another authority");
-    let misled = carrier(transport, port, &pair.gateway, NodeId::new(3), Deadlines::default());
+    let misled = carrier(pair.transport, port, &pair.gateway, NodeId::new(3), Deadlines::default());
     assert_eq!(misled.delete(DRIVE, id).await, away, "the node is not the one that was asked for");
     assert_eq!(probe.calls(), 0);
 
@@ -222,12 +237,12 @@ fn nobody(pair: &Pair, protocol: &[u8]) -> ClientConfig {
     config
 }
 
-async fn who_shows_no_certificate_is_refused(transport: Transport) {
-    let pair = Pair::new(transport);
+async fn who_shows_no_certificate_is_refused(way: Way) {
+    let pair = Pair::new(way);
     let probe = Arc::new(Probe::new(Mode::Answers));
     let listener = pair.serve(probe.clone()).await;
     let name = format!("{DATA}.node.undercroft");
-    match transport {
+    match pair.transport {
         Transport::Grpc => {
             let tls = tokio_rustls::TlsConnector::from(Arc::new(nobody(&pair, b"h2")));
             let tcp = tokio::net::TcpStream::connect(listener.address()).await.expect("connected");
@@ -271,8 +286,8 @@ async fn every_method_fails(carrier: &dyn ShardTransport) {
     assert_eq!(carrier.status(DRIVE).await.state, DriveState::Away);
 }
 
-async fn a_silent_node_is_away(transport: Transport) {
-    let pair = Pair::new(transport);
+async fn a_silent_node_is_away(way: Way) {
+    let pair = Pair::new(way);
     let listener = pair.serve(Arc::new(Probe::new(Mode::Silent))).await;
     every_method_fails(&pair.carrier(listener.address().port(), short())).await;
     // These do not even shake hands.
@@ -282,8 +297,8 @@ async fn a_silent_node_is_away(transport: Transport) {
     every_method_fails(&pair.carrier(port, short())).await;
 }
 
-async fn a_cut_connection_commits_nothing(transport: Transport) {
-    let pair = Pair::new(transport);
+async fn a_cut_connection_commits_nothing(way: Way) {
+    let pair = Pair::new(way);
     let store = store();
     let listener = pair.serve(store.clone()).await;
     let port = listener.address().port();
@@ -314,8 +329,8 @@ async fn failure_of(mut writer: Box<dyn net::ShardWriter>) -> ShardError {
     }
 }
 
-async fn a_write_without_frames_finds_that_its_shard_is_gone(transport: Transport) {
-    let pair = Pair::new(transport);
+async fn a_write_without_frames_finds_that_its_shard_is_gone(way: Way) {
+    let pair = Pair::new(way);
     let listener = pair.serve(store()).await;
     let port = listener.address().port();
     let carrier = pair.carrier(port, Deadlines::default());
@@ -332,8 +347,8 @@ async fn a_write_without_frames_finds_that_its_shard_is_gone(transport: Transpor
     assert_eq!(failure_of(writer).await, full, "its drive has given it up");
 }
 
-async fn a_lost_reply_is_no_success(transport: Transport) {
-    let pair = Pair::new(transport);
+async fn a_lost_reply_is_no_success(way: Way) {
+    let pair = Pair::new(way);
     let probe = Arc::new(Probe::new(Mode::Durable));
     let listener = pair.serve(probe.clone()).await;
     let carrier = pair.carrier(listener.address().port(), Deadlines::default());
@@ -347,9 +362,9 @@ async fn a_lost_reply_is_no_success(transport: Transport) {
     assert_eq!(committed, Err(ShardError::Away(DRIVE)));
 }
 
-async fn who_does_not_take_holds_back_who_gives(transport: Transport) {
+async fn who_does_not_take_holds_back_who_gives(way: Way) {
     const GIVEN_MAX_FRAMES: u64 = 256;
-    let pair = Pair::new(transport);
+    let pair = Pair::new(way);
     let probe = Arc::new(Probe::new(Mode::Stuck));
     let listener = pair.serve(probe.clone()).await;
     let transfer = Duration::from_millis(200);
@@ -364,8 +379,8 @@ async fn who_does_not_take_holds_back_who_gives(transport: Transport) {
     }
 }
 
-async fn a_dropped_call_is_dropped_there_too(transport: Transport) {
-    let pair = Pair::new(transport);
+async fn a_dropped_call_is_dropped_there_too(way: Way) {
+    let pair = Pair::new(way);
     let probe = Arc::new(Probe::new(Mode::Silent));
     let listener = pair.serve(probe.clone()).await;
     let carrier = pair.carrier(listener.address().port(), Deadlines::default());
@@ -378,8 +393,8 @@ async fn a_dropped_call_is_dropped_there_too(transport: Transport) {
 }
 
 /// Reads from several drives end with the fastest; the others are dropped with their frames on the way.
-async fn dropped_reads_leave_the_connection_alone(transport: Transport) {
-    let pair = Pair::new(transport);
+async fn dropped_reads_leave_the_connection_alone(way: Way) {
+    let pair = Pair::new(way);
     let listener = pair.serve(store()).await;
     let carrier = pair.carrier(listener.address().port(), Deadlines::default());
     let (shard, other) = (header(1, 8), header(2, 1));
@@ -403,8 +418,8 @@ async fn dropped_reads_leave_the_connection_alone(transport: Transport) {
     writer.commit().await.expect("committed");
 }
 
-async fn a_refusal_on_the_way_arrives(transport: Transport) {
-    let pair = Pair::new(transport);
+async fn a_refusal_on_the_way_arrives(way: Way) {
+    let pair = Pair::new(way);
     let listener = pair.serve(Arc::new(Probe::new(Mode::Full))).await;
     let carrier = pair.carrier(listener.address().port(), Deadlines::default());
     let header = header(1, 100_000);
@@ -423,8 +438,8 @@ async fn a_refusal_on_the_way_arrives(transport: Transport) {
     assert!(committed == full || written == full, "{written:?} {committed:?}");
 }
 
-async fn a_small_shard_is_sent_before_its_creation_is_acknowledged(transport: Transport) {
-    let pair = Pair::new(transport);
+async fn a_small_shard_is_sent_before_its_creation_is_acknowledged(way: Way) {
+    let pair = Pair::new(way);
     let listener = pair.serve(Arc::new(Probe::new(Mode::Silent))).await;
     let carrier = pair.carrier(listener.address().port(), Deadlines::default());
     let header = header(1, 15);
@@ -432,8 +447,8 @@ async fn a_small_shard_is_sent_before_its_creation_is_acknowledged(transport: Tr
     writer.write(frames(&header, 0..15)).await.expect("no answer is needed");
 }
 
-async fn a_refused_creation_is_reported_while_the_caller_has_all_frames(transport: Transport) {
-    let pair = Pair::new(transport);
+async fn a_refused_creation_is_reported_while_the_caller_has_all_frames(way: Way) {
+    let pair = Pair::new(way);
     let listener = pair.serve(store()).await;
     let carrier = pair.carrier(listener.address().port(), Deadlines::default());
     let misuse = Err(ShardError::Misuse(header(1, 0).id));
@@ -447,8 +462,8 @@ async fn a_refused_creation_is_reported_while_the_caller_has_all_frames(transpor
     }
 }
 
-async fn a_hanging_drive_does_not_keep_the_senders_buffers(transport: Transport) {
-    let mut pair = Pair::new(transport);
+async fn a_hanging_drive_does_not_keep_the_senders_buffers(way: Way) {
+    let mut pair = Pair::new(way);
     pair.limits.stalled = Duration::from_millis(500);
     let listener = pair.serve(Arc::new(Probe::new(Mode::Stuck))).await;
     let deadlines = Deadlines { transfer: Duration::from_millis(100), ..Deadlines::default() };
@@ -474,13 +489,58 @@ impl AsRef<[u8]> for Buffer {
     }
 }
 
+#[tokio::test]
+async fn large_shards_in_a_row_share_one_direct_connection() {
+    let pair = Pair::new(Way::Direct);
+    let listener = pair.serve(store()).await;
+    let line = Line::to(listener.address(), None);
+    let carrier = pair.carrier(line.port, Deadlines::default());
+    for sequence in 1..=20 {
+        let header = header(sequence, 20);
+        write_whole(&carrier, DRIVE, header).await.expect("committed");
+        assert_eq!(carrier.read(DRIVE, header.id, 0, 20).await, Ok(frames(&header, 0..20)));
+    }
+    // One is that of gRPC. A call may begin before the end of the previous one has arrived, and then takes another.
+    assert!((2..=4).contains(&line.connections()), "{} connections", line.connections());
+}
+
+/// The four shards need longer than a silent connection lives, and several times their deadline.
+#[tokio::test]
+async fn a_busy_narrow_line_carries_its_shards() {
+    let pair = Pair::new(Way::Direct);
+    let listener = pair.serve(store()).await;
+    let line = Line::to(listener.address(), Some(1_000_000));
+    let limit = Duration::from_secs(3);
+    let deadlines = Deadlines { transfer: limit, commit: limit, ..Deadlines::default() };
+    let carrier = &pair.carrier(line.port, deadlines);
+    let writes = (1..=4).map(|sequence| write_whole(carrier, DRIVE, header(sequence, 36)));
+    assert_eq!(futures::future::join_all(writes).await, vec![Ok(()); 4]);
+    assert_eq!(line.connections(), 5);
+}
+
+#[tokio::test]
+async fn silence_ends_a_call_on_a_direct_connection_before_its_deadline() {
+    let pair = Pair::new(Way::Direct);
+    let probe = Arc::new(Probe::new(Mode::Silent));
+    let listener = pair.serve(probe.clone()).await;
+    let line = Line::to(listener.address(), None);
+    let deadlines = Deadlines { transfer: DAY, ask: DAY, ..Deadlines::default() };
+    let carrier = pair.carrier(line.port, deadlines);
+    let (read, ()) = tokio::join!(carrier.read(DRIVE, header(1, 20).id, 0, 20), async {
+        probe.begun().await;
+        line.fall_silent();
+    });
+    assert_eq!(read, Err(ShardError::Away(DRIVE)));
+    assert_eq!(line.connections(), 2);
+}
+
 macro_rules! over {
-    ($name:ident, $transport:expr, [$($test:ident),* $(,)?]) => {
+    ($name:ident, $way:expr, [$($test:ident),* $(,)?]) => {
         mod $name {
             $(
                 #[tokio::test]
                 async fn $test() {
-                    super::$test($transport).await;
+                    super::$test($way).await;
                 }
             )*
         }
@@ -489,8 +549,9 @@ macro_rules! over {
 
 macro_rules! over_each {
     ($tests:tt) => {
-        over!(grpc, net::Transport::Grpc, $tests);
-        over!(quic, net::Transport::Quic, $tests);
+        over!(direct, super::Way::Direct, $tests);
+        over!(grpc, super::Way::Grpc, $tests);
+        over!(quic, super::Way::Quic, $tests);
     };
 }
 

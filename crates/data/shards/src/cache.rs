@@ -9,10 +9,13 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use runtime::disk::File;
+use runtime::disk::{File, ReadPart};
 
 use crate::history::ReadHistory;
-use crate::{ShardHeader, ShardId};
+use crate::{ReadSource, ShardHeader, ShardId};
+
+/// Most frames that a read first looks for in the page cache, and that the caller's own thread copies from there: 2 MiB.
+pub(crate) const CACHED_FRAMES_MAX: u64 = 32;
 
 /// Most frames of a segment that are read without waiting.
 const SEGMENT_INLINE_FRAMES: u64 = 4;
@@ -42,23 +45,31 @@ impl OpenFile {
         Self { own_len: Some(len), history, ..Self::of_segment(file, path) }
     }
 
-    /// Reads the `len` bytes at `offset`, which are `frames` of a shard. Without `wait` it tries only what is likely cached: a few
-    /// frames of a segment, which was written through the page cache, or frames of a shard's own file that were read recently.
+    /// Reads `frames` of a shard, which begin at `offset`, into one part each. Without `wait` it tries only what is likely cached:
+    /// a few frames of a segment, which was written through the page cache, or frames of a shard's own file that were read recently.
     pub(crate) fn read_frames(
         &self,
         frames: Range<u64>,
-        (len, offset): (usize, u64),
+        parts: &mut [ReadPart],
+        offset: u64,
         wait: bool,
         now: Duration,
-    ) -> Result<Vec<u8>, ReadFailure> {
+    ) -> Result<ReadSource, ReadFailure> {
+        let count = frames.end - frames.start;
         let is_likely_cached = || match &self.history {
             Some(history) => history.contains(frames.clone(), now),
-            None => frames.end - frames.start <= SEGMENT_INLINE_FRAMES,
+            None => count <= SEGMENT_INLINE_FRAMES,
         };
         if !wait && !is_likely_cached() {
             return Err(ReadFailure::WouldBlock);
         }
-        let read = self.file.read_vec(len, offset, wait);
+        // A reader that asks for more has already met the device.
+        let tries_cache = !wait || count <= CACHED_FRAMES_MAX;
+        let read = match tries_cache.then(|| self.file.read_parts(parts, offset, false)) {
+            Some(Ok(())) => Ok(ReadSource::PageCache),
+            Some(Err(error)) if !wait => Err(error),
+            _ => self.file.read_parts(parts, offset, true).map(|()| ReadSource::Device),
+        };
         match (&self.history, &read) {
             (Some(history), Ok(_)) if wait => history.insert(frames, now),
             (Some(history), Err(_)) => history.clear(),
@@ -223,11 +234,15 @@ mod tests {
         let cached = file.read_vec(2, 0, false).ok();
         let open = OpenFile::of_shard(file, path, 4);
         let read = |frame, wait| {
-            open.read_frames(frame..frame + 1, (2, 2 * frame), wait, Duration::ZERO).ok()
+            let mut parts = [ReadPart { buffer: Vec::new(), len: 2 }];
+            let read =
+                open.read_frames(frame..frame + 1, &mut parts, 2 * frame, wait, Duration::ZERO);
+            assert!(!matches!(read, Ok(ReadSource::Device)) || cached.is_none());
+            read.ok().map(|_| parts[0].buffer.clone())
         };
         assert_eq!(read(0, false), None);
         assert_eq!(read(0, true), Some(b"ab".to_vec()));
-        assert_eq!((read(1, false), read(0, false)), (None, cached));
+        assert_eq!((read(1, false), read(0, false)), (None, cached.clone()));
         // One miss ends the attempts.
         assert_eq!(read(1, true), Some(b"cd".to_vec()));
         open.file.set_len(2).expect("cut");

@@ -42,7 +42,7 @@ pub(crate) struct Drive {
     pub(crate) dir: PathBuf,
     pub(crate) id: DriveId,
     pub(crate) options: StoreOptions,
-    /// See [`Disk::rotates`].
+    /// See [`DriveKind::rotates`](crate::DriveKind::rotates).
     pub(crate) rotates: Option<bool>,
     file_system: Option<u64>,
     /// Bytes of live shards.
@@ -140,7 +140,7 @@ impl Drive {
             refuses_until: Duration::ZERO,
         };
         Ok(Self {
-            rotates: disk.rotates(dir),
+            rotates: options.drive_kind.rotates(&*disk, dir),
             file_system: disk.device(dir)?,
             disk,
             runtime,

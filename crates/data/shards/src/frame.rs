@@ -21,11 +21,36 @@ pub struct Frame {
     pub checksum: u64,
 }
 
+/// Consecutive frames of a shard, unverified.
+#[derive(Debug)]
+pub struct FrameRun {
+    /// The frames, in order.
+    pub frames: Vec<Frame>,
+    /// Where the drive found them.
+    pub source: ReadSource,
+}
+
+/// Where a drive found the bytes of a read. Readers choose the size of their next reads by it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadSource {
+    /// All of them were in the page cache.
+    PageCache,
+    /// The read may have waited for the device.
+    Device,
+}
+
 impl Frame {
     /// Seals frame `number` of shard `id`.
     pub fn seal(id: &ShardId, number: u64, payload: Bytes) -> Self {
         let checksum = checksum(id, number, &payload);
         Self { payload, checksum }
+    }
+
+    /// The frame whose payload and checksum fill `stored`; `None` if that is too short for a frame.
+    pub(crate) fn of_stored(mut stored: Vec<u8>) -> Option<Self> {
+        let checksum = u64::from_le_bytes(*stored.last_chunk()?);
+        stored.truncate(stored.len() - CHECKSUM_BYTES);
+        (!stored.is_empty()).then(|| Self { payload: stored.into(), checksum })
     }
 
     /// Whether this is frame `number` of shard `id`, unharmed.

@@ -14,6 +14,7 @@ mod drive;
 mod error;
 mod files;
 pub mod frame;
+mod frame_pool;
 mod hang_watch;
 mod history;
 mod identity;
@@ -31,9 +32,10 @@ mod system_entries;
 mod window;
 
 pub use error::OpenError;
-pub use frame::Frame;
+pub use frame::{Frame, FrameRun, ReadSource};
+pub use frame_pool::FramePool;
 pub use identity::{DRIVE_VERSION, Identity};
-pub use options::StoreOptions;
+pub use options::{DriveKind, StoreOptions};
 pub use scrub::CopyEvidence;
 pub use shard::{
     Compacted, DriveState, DriveStatus, Presence, ScrubBudget, ScrubSlice, Scrubbed, ShardError,

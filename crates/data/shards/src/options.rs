@@ -1,5 +1,11 @@
 //! The settings of a store.
 
+use std::path::Path;
+use std::str::FromStr;
+
+use runtime::disk::Disk;
+use serde::{Deserialize, Serialize};
+
 /// Most read threads that [`StoreOptions::for_machine`] gives one drive, and all drives together.
 const DRIVE_READ_THREADS: usize = 32;
 const MACHINE_READ_THREADS: usize = 256;
@@ -9,6 +15,43 @@ pub(crate) const ROTATING_READ_THREADS: usize = 4;
 
 /// Most open files that [`StoreOptions::for_machine`] gives one drive.
 const OPEN_FILES_MAX: usize = 4096;
+
+/// What the operator says about the disks. Most virtual disks report that they rotate, whatever is behind them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum DriveKind {
+    /// Each is what its kernel reports.
+    #[default]
+    Auto,
+    /// All rotate.
+    Hdd,
+    /// None rotates.
+    Ssd,
+}
+
+impl DriveKind {
+    /// Whether the drive at `dir` counts as rotating; `None` if that is unknown.
+    pub fn rotates(self, disk: &dyn Disk, dir: &Path) -> Option<bool> {
+        match self {
+            Self::Auto => disk.rotates(dir),
+            Self::Hdd => Some(true),
+            Self::Ssd => Some(false),
+        }
+    }
+}
+
+impl FromStr for DriveKind {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text.to_ascii_lowercase().as_str() {
+            "auto" => Ok(Self::Auto),
+            "hdd" => Ok(Self::Hdd),
+            "ssd" => Ok(Self::Ssd),
+            _ => Err("expected auto, hdd or ssd"),
+        }
+    }
+}
 
 /// How a store behaves.
 #[derive(Clone, Debug)]
@@ -29,6 +72,8 @@ pub struct StoreOptions {
     pub segment_bytes: u64,
     /// Records, of shards and deletes, from which on a segment is sealed: that bounds the index of the open one.
     pub segment_records: u32,
+    /// Overrides what the device reports.
+    pub drive_kind: DriveKind,
 }
 
 impl Default for StoreOptions {
@@ -41,6 +86,7 @@ impl Default for StoreOptions {
             open_files: 128,
             segment_bytes: 256 << 20,
             segment_records: 65_536,
+            drive_kind: DriveKind::Auto,
         }
     }
 }

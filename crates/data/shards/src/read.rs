@@ -3,14 +3,14 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use runtime::disk::ReadPart;
 use types::limits;
 
 use crate::cache::{OpenFile, ReadFailure, Trouble};
 use crate::codec::{IndexEntry, RECORD_HEADER_BYTES};
-use crate::frame::{self, CHECKSUM_BYTES};
+use crate::frame::CHECKSUM_BYTES;
 use crate::store::Core;
-use crate::{Frame, ShardError, ShardHeader, ShardId};
+use crate::{Frame, FramePool, FrameRun, ReadSource, ShardError, ShardHeader, ShardId};
 
 /// Bytes from one frame to the next.
 const STRIDE: u64 = (limits::FRAME_BYTES + CHECKSUM_BYTES) as u64;
@@ -38,21 +38,33 @@ impl Core {
         id: &ShardId,
         first: u64,
         count: u64,
+        pool: &FramePool,
         wait: bool,
-    ) -> Result<Vec<Frame>, Trouble> {
+    ) -> Result<FrameRun, Trouble> {
         let start = first.saturating_mul(STRIDE);
         let wanted = start..first.saturating_add(count).saturating_mul(STRIDE);
         let place = self.place(id, &wanted, wait)?;
         let end = wanted.end.min(place.stored_len);
         if start >= end {
-            return Ok(Vec::new());
+            return Ok(FrameRun { frames: Vec::new(), source: ReadSource::PageCache });
         }
-        let len = (end - start) as usize;
+        let numbers = first..end.div_ceil(STRIDE);
+        let part = |number: u64| {
+            let len = STRIDE.min(end - number * STRIDE) as usize;
+            ReadPart { buffer: pool.take(len), len }
+        };
+        let mut parts: Vec<ReadPart> = numbers.clone().map(part).collect();
         let offset = place.frames_offset.saturating_add(start);
         let now = self.drive.runtime.clock.monotonic();
-        match place.file.read_frames(first..end.div_ceil(STRIDE), (len, offset), wait, now) {
-            Ok(bytes) => Ok(frame::split(Bytes::from(bytes))),
-            Err(ReadFailure::WouldBlock) => Err(Trouble::WouldBlock),
+        match place.file.read_frames(numbers, &mut parts, offset, wait, now) {
+            Ok(source) => {
+                let frames = parts.into_iter().filter_map(|part| Frame::of_stored(part.buffer));
+                Ok(FrameRun { frames: frames.collect(), source })
+            }
+            Err(ReadFailure::WouldBlock) => {
+                parts.into_iter().for_each(|part| pool.put(part.buffer));
+                Err(Trouble::WouldBlock)
+            }
             Err(ReadFailure::Short) => {
                 Err(ShardError::Corrupt { id: *id, frame: Some(first) }.into())
             }

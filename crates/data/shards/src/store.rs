@@ -13,7 +13,7 @@ use runtime::{Runtime, Thread, spawn_essential};
 use tokio::sync::{Semaphore, oneshot, watch};
 use types::{NodeId, RefillId};
 
-use crate::cache::{OpenFiles, Trouble};
+use crate::cache::{CACHED_FRAMES_MAX, OpenFiles, Trouble};
 use crate::checkpoint::Checkpoint;
 use crate::codec::RECORD_HEADER_BYTES;
 use crate::compact::{self, Compactor};
@@ -26,12 +26,9 @@ use crate::segments::{self, Queue, Request, Segments};
 use crate::sink::ShardSink;
 use crate::stop_mark::StopMark;
 use crate::{
-    Compacted, DriveStatus, Frame, Identity, OpenError, Presence, ScrubBudget, ScrubSlice,
-    ShardError, ShardHeader, ShardId, StoreOptions, identity, scrub,
+    Compacted, DriveStatus, Frame, FramePool, FrameRun, Identity, OpenError, Presence, ScrubBudget,
+    ScrubSlice, ShardError, ShardHeader, ShardId, StoreOptions, identity, scrub,
 };
-
-/// Most frames that the caller's own thread copies from the page cache: 2 MiB.
-const INLINE_FRAMES: u64 = 32;
 
 /// Frames that one read returns at most: 16 MiB.
 const READ_FRAMES_MAX: u64 = 256;
@@ -294,7 +291,6 @@ impl Store {
     }
 
     /// Reads `count` frames from `first` on, fewer at the end of the shard and never more than 256, unverified.
-    /// They are slices of one buffer.
     ///
     /// # Errors
     /// `NotFound`; `Corrupt` when the file ends too early; `Io`; `Away` when closed.
@@ -304,9 +300,24 @@ impl Store {
         first: u64,
         count: u32,
     ) -> Result<Vec<Frame>, ShardError> {
+        Ok(self.read_pooled(id, first, count, &FramePool::default()).await?.frames)
+    }
+
+    /// As [`Store::read`], into buffers of `pool`.
+    ///
+    /// # Errors
+    /// As [`Store::read`].
+    pub async fn read_pooled(
+        &self,
+        id: ShardId,
+        first: u64,
+        count: u32,
+        pool: &FramePool,
+    ) -> Result<FrameRun, ShardError> {
         let count = u64::from(count).min(READ_FRAMES_MAX);
-        let inline = count <= INLINE_FRAMES;
-        self.look(id, inline, move |core, wait| core.read(&id, first, count, wait)).await
+        let inline = count <= CACHED_FRAMES_MAX;
+        let pool = pool.clone();
+        self.look(id, inline, move |core, wait| core.read(&id, first, count, &pool, wait)).await
     }
 
     /// The header of a shard, verified.

@@ -9,7 +9,7 @@ use crate::common::*;
 use runtime::disk::{Disk, Entry, File, Lock, SimDisk, Space, Stamp};
 use runtime::{Runtime, SimClock, SimEntropy};
 use shards::codec::{self, TRAILER_BYTES};
-use shards::{OpenError, Store, StoreOptions};
+use shards::{DriveKind, OpenError, Store, StoreOptions};
 
 const SEGMENT: &str = "/drive/segments/0000000000000001.seg";
 const STEP_BYTES: u64 = 256 << 10;
@@ -152,6 +152,23 @@ async fn other_drives_and_nearly_full_ones_prepare_nothing() {
     for (store, disk) in [(open(&solid, 1), &solid), (open_rotating(&cramped, 1), &cramped)] {
         put(&store.expect("opened"), &shard(1, 1, PAYLOAD_BYTES)).await.expect("committed");
         assert_eq!(len(disk), 1024 + RECORD_BYTES);
+    }
+}
+
+#[tokio::test]
+async fn the_operators_word_overrides_that_of_the_device() {
+    for (drive_kind, expected) in
+        [(DriveKind::Ssd, 1024 + RECORD_BYTES), (DriveKind::Hdd, STEP_BYTES)]
+    {
+        let disk = sim_drive(64 << 20, 1);
+        let device: Arc<dyn Disk> = match drive_kind {
+            DriveKind::Ssd => Arc::new(RotatingDisk(disk.clone())),
+            _ => Arc::new(disk.clone()),
+        };
+        let options = StoreOptions { drive_kind, ..options() };
+        let store = Store::open(device, Runtime::simulated(1), Path::new(DIR), options);
+        put(&store.expect("opened"), &shard(1, 1, PAYLOAD_BYTES)).await.expect("committed");
+        assert_eq!(len(&disk), expected);
     }
 }
 

@@ -73,7 +73,7 @@ async fn shards_of_every_size_survive_a_restart_on_a_real_disk() {
 }
 
 #[tokio::test]
-async fn a_read_gives_the_frames_asked_for_in_one_buffer() {
+async fn a_read_gives_the_frames_asked_for_each_in_its_own_buffer() {
     let disk = sim_drive(64 << 20, 1);
     let store = open(&disk, 1).expect("opened");
     for len in [300_000, 3_000_000] {
@@ -82,8 +82,7 @@ async fn a_read_gives_the_frames_asked_for_in_one_buffer() {
         let all = frames(&header);
         let read = store.read(header.id, 1, 3).await.expect("frames");
         assert_eq!(read, all[1..4]);
-        let gap = read[1].payload.as_ptr() as usize - read[0].payload.as_ptr() as usize;
-        assert_eq!(gap, 65_536 + 8, "slices of one buffer");
+        assert!(read.iter().all(|frame| frame.payload.is_unique()));
         let last = header.frames() - 1;
         assert_eq!(store.read(header.id, last, 10).await.expect("frames"), all[last as usize..]);
         assert_eq!(store.read(header.id, last + 1, 10).await, Ok(Vec::new()));

@@ -35,6 +35,7 @@ use crate::metadata::pending::DoubtQueue;
 use crate::metadata::read_horizon::{self, OpenReads};
 use crate::metadata::retention_clock::{ClockRecorder, RetentionClock};
 use crate::metadata::spans;
+use crate::ops::head_start::WriterRuns;
 use crate::repair;
 use crate::repair::damage::{self, DamageQueue};
 use crate::scrub;
@@ -160,6 +161,7 @@ pub(crate) struct Inner {
     pub(crate) layout_view: parking_lot::RwLock<Arc<LayoutView>>,
     pub(crate) retention_clock: RetentionClock,
     pub(crate) new_keys: NewKeyRuns,
+    pub(crate) writer_runs: WriterRuns,
     pub(crate) figures: Figures,
     pub(crate) throttle: Arc<Throttle>,
     pub(crate) options: UpkeepOptions,
@@ -226,6 +228,7 @@ impl Engine {
             layout_view: layout_view.into(),
             retention_clock: RetentionClock::default(),
             new_keys: NewKeyRuns::default(),
+            writer_runs: WriterRuns::default(),
             figures: Figures::default(),
             throttle: config.throttle,
             options: config.upkeep,

@@ -63,6 +63,7 @@ pub use ops::create_bucket::BucketSetup;
 pub use ops::delete::{DeleteConditions, DeleteOutcome, DeleteRequest};
 pub use ops::estimated::ESTIMATE_ERROR_MAX_BYTES;
 pub use ops::export::{ExportedVersion, RemovedPage, RemovedVersion};
+pub use ops::head_start::HeadStart;
 pub use ops::inventory::{InventoryPage, InventoryVersion};
 pub use ops::list_versions::{ListedVersion, VersionEntry, VersionPage, VersionsRequest};
 pub use ops::reader::BodyReader;

@@ -108,6 +108,16 @@ impl Network {
         self.change(&json!({ "host": host, "delay_ms": delay_ms, "loss": loss }));
     }
 
+    /// Limits what this host sends to the others, behind a queue of a tenth of a second.
+    ///
+    /// # Panics
+    /// When the kernel has no token bucket filter.
+    pub fn narrow(&self, host: usize, megabits: u32) {
+        let filter = format!("tbf rate {megabits}mbit burst 64kb latency 100ms");
+        let script = format!("tc -n {} qdisc add dev net0 root {filter}", self.namespace(host));
+        assert!(run(&script), "`{script}` fails");
+    }
+
     fn change(&self, change: &Value) {
         {
             let mut talk = self.talk.lock().unwrap_or_else(PoisonError::into_inner);

@@ -4,7 +4,8 @@
 
 use std::time::{Duration, Instant};
 
-use conformance::{Client, Load, Machine, Network, Place, Registers, Scratch, Server};
+use conformance::{Client, Load, Machine, Network, Place, ROOT, Registers, Scratch, Server};
+use conformance::{get, metric, undercroft};
 use serde_json::Value;
 
 const HOSTS: usize = 4;
@@ -90,4 +91,35 @@ fn whoever_is_cut_off_serves_nothing_stale_and_the_others_go_on() {
     servers[other].kill9();
     load.end();
     println!("{}", load.check(&servers[cut], &clients));
+}
+
+/// The uploads keep the line full for several times as long as a silent connection lives.
+#[test]
+fn concurrent_uploads_over_a_narrow_line_are_stored_whole() {
+    soak::needs!(Python);
+    let Some(network) = Network::new(3) else { return };
+    let first = Machine::first(Place::Host(&network, 1));
+    let server = first.start();
+    let others = [2, 3].map(|host| {
+        let next = first.invite(Place::Host(&network, host));
+        (next.start(), next)
+    });
+    first.await_settled(3, 3);
+    let clients = Scratch::new();
+    let id = format!("--access-key-id={}", ROOT.access_key_id);
+    let secret = format!("--secret-access-key={}", ROOT.secret_access_key);
+    let bench = |server: &Server, flag: &str| {
+        let target = ["bench", "s3", "--endpoint", server.s3(), &id, &secret, "--keep", flag];
+        let load = ["--op=get", "--size=4MiB", "--objects=4", "--concurrency=4", "--duration=1ms"];
+        undercroft(&clients, &[&target[..], &load, &["--prefix=narrow/"]].concat()).succeeded();
+    };
+    server.finish_round("rebalance", Duration::from_secs(120));
+    network.narrow(1, 8);
+    bench(&server, "--json");
+    let metrics = get(server.admin(), "/metrics").expect("metrics").text();
+    // The load generator would repeat an upload that fails.
+    let uploads = metric(&metrics, "undercroft_api_requests_total", &["PutObject"]);
+    assert_eq!(uploads, Some(4.0));
+    assert_eq!(metric(&metrics, "undercroft_degraded_writes_total", &[]), Some(0.0));
+    bench(&others[0].0, "--prepared");
 }

@@ -19,6 +19,7 @@ pub(crate) const RARE_PATHS: &[RarePath] = &[
     path("a commit has an unknown outcome", "the outcome of a batch is unknown"),
     path("a commit's outcome stays unknown after all repetitions", "the outcome of a commit is not known"),
     path("a commit is in doubt, and is proposed again", "a proposal is in doubt"),
+    path("a connection is closed because it is silent", "a silent connection is closed"),
     path("a drive becomes suspect", "the drive is suspect"),
     path("a drive is refilled", "a drive has all its shards again"),
     path("a follower gets a snapshot", "gets a snapshot"),

@@ -36,6 +36,7 @@ pub(crate) enum TimedEvent {
     WakeTask(Waker),
     EndSync { disk: DiskId, generation: u64, sync: PendingSync },
     Deliver(StreamEnd),
+    Probe(StreamEnd, Duration),
     Datagram(Datagram),
 }
 
@@ -128,6 +129,7 @@ impl Kernel {
                 }
             }
             TimedEvent::Deliver(sender) => self.deliver(sender),
+            TimedEvent::Probe(sender, every) => self.probe(sender, every),
             TimedEvent::Datagram(datagram) => self.deliver_datagram(datagram),
         }
     }

@@ -88,6 +88,7 @@ impl Machine {
             open_files: 8,
             segment_bytes: 128 * 1024,
             segment_records: 65_536,
+            ..StoreOptions::default()
         };
         // Asked before: a fault that strikes once is not there any more afterwards.
         let is_sound = self.is_sound();

@@ -90,10 +90,35 @@ async fn a_paused_client_keeps_its_windows_while_memory_is_plenty() {
 }
 
 #[tokio::test]
-async fn decoded_frames_share_a_few_buffers() {
+async fn windows_stay_small_until_a_read_meets_a_disk() {
+    let (bench, blob, bytes) = on_disks(256 * MIB).await;
+    let cached = Faults { wait_at_read: true, is_cached: true, ..Faults::default() };
+    bench.set_all(&cached);
+    assert_same(&bench.read_all(&blob).await.expect("healthy drives"), &bytes);
+    assert_eq!(windows(&bench), [4; 24]);
+
+    let mut stream = bench.open(&blob, 0..blob.len).await.expect("healthy drives");
+    bench.drives.set(blob.copies[2].drive, Faults { is_cached: false, ..cached.clone() });
+    for _ in 0..17 {
+        next(&mut stream).await;
+    }
+    // The kernel has read ahead.
+    bench.set_all(&cached);
+    collect(stream).await.expect("healthy drives");
+    assert_eq!(windows(&bench), [4, 4, 4, 64, 20]);
+}
+
+#[tokio::test]
+async fn a_cached_read_with_decoding_circles_through_a_few_buffers() {
     let (bench, mut blob, _) = on_disks(256 * MIB).await;
+    bench.set_all(&Faults { wait_at_read: true, is_cached: true, ..Faults::default() });
     blob.copies.drain(..2);
-    let stream = bench.open(&blob, 0..blob.len).await.expect("four are there");
-    assert_eq!(stream.count().await, 96 * 4);
-    assert_eq!(bench.store.inner.frame_pools.of(blob.id).used_and_peak(), (0, 2 * 65_536));
+    let mut stream = bench.open(&blob, 0..blob.len).await.expect("four are there");
+    let mut addresses = HashSet::new();
+    while let Some(piece) = stream.try_next().await.expect("four are there") {
+        addresses.insert(piece.as_ptr());
+    }
+    // Three windows, and the two frames that a stripe is decoded into.
+    let buffers = bench.store.inner.frames.idle_buffers();
+    assert!(addresses.len() <= buffers && buffers <= 3 * 16 + 2, "{buffers}");
 }

@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
 use net::{
-    Compacted, DriveState, DriveStatus, Frame, Presence, ScrubBudget, ScrubSlice, ShardError,
-    ShardHeader, ShardId, ShardTransport, ShardWriter,
+    Compacted, DeliveryMeter, DriveState, DriveStatus, Frame, FramePool, FrameRun, Presence,
+    ReadSource, ScrubBudget, ScrubSlice, ShardError, ShardHeader, ShardId, ShardTransport,
+    ShardWriter,
 };
 use parking_lot::Mutex;
 use runtime::{Clock as _, SimClock};
@@ -32,6 +34,10 @@ pub(super) struct Faults {
     pub(super) hang_at_delete: bool,
     /// Answers a read in a later poll, as a disk or another machine does.
     pub(super) wait_at_read: bool,
+    /// Reports the page cache as the source of a read that has waited.
+    pub(super) is_cached: bool,
+    /// Writes cross a line, on which each frame takes this long.
+    pub(super) frame_time: Option<Duration>,
     /// How long a read and a probe take.
     pub(super) round_trip: Duration,
     pub(super) is_local: bool,
@@ -138,6 +144,13 @@ impl TestDrives {
         frame.payload = Bytes::from(payload);
     }
 
+    /// Changes the checksum of one frame, and leaves its payload.
+    pub(super) fn spoil_checksum(&self, id: ShardId, copy: ShardCopy, frame: usize) {
+        let mut drives = self.drives.lock();
+        let drive = drives.get_mut(&copy.drive).expect("a drive");
+        drive.shards.get_mut(&id).expect("the copy is there").1[frame].checksum ^= 1;
+    }
+
     /// Cuts the last frames of a copy off.
     pub(super) fn truncate(&self, id: ShardId, copy: ShardCopy, frames: usize) {
         let mut drives = self.drives.lock();
@@ -187,6 +200,8 @@ impl ShardTransport for TestDrives {
             writes: 0,
             faults,
             writers: self.writers.clone(),
+            clock: self.clock.clone(),
+            delivered_bytes: Arc::default(),
         }))
     }
 
@@ -213,6 +228,31 @@ impl ShardTransport for TestDrives {
         let shard = drives.get(&drive).and_then(|drive| drive.shards.get(&id));
         let (_, frames) = shard.ok_or(ShardError::NotFound(id))?;
         Ok(frames.iter().skip(first as usize).take(count as usize).cloned().collect())
+    }
+
+    async fn read_pooled(
+        &self,
+        drive: DriveId,
+        id: ShardId,
+        first: u64,
+        count: u32,
+        pool: &FramePool,
+    ) -> Result<FrameRun, ShardError> {
+        let mut read = self.read(drive, id, first, count);
+        let (stored, is_cached) = match futures::poll!(&mut read) {
+            Poll::Ready(frames) => (frames?, true),
+            Poll::Pending => {
+                // The caller must see the wait too.
+                futures::pending!();
+                (read.await?, self.faults(drive).is_ok_and(|faults| faults.is_cached))
+            }
+        };
+        let pooled = |frame: Frame| {
+            let payload = pool.unshare(frame.payload.clone()).freeze();
+            Frame { payload, ..frame }
+        };
+        let source = if is_cached { ReadSource::PageCache } else { ReadSource::Device };
+        Ok(FrameRun { frames: stored.into_iter().map(pooled).collect(), source })
     }
 
     async fn header(&self, drive: DriveId, id: ShardId) -> Result<ShardHeader, ShardError> {
@@ -286,6 +326,8 @@ struct TestWriter {
     writes: usize,
     faults: Faults,
     writers: Arc<AtomicUsize>,
+    clock: Arc<SimClock>,
+    delivered_bytes: Arc<AtomicUsize>,
 }
 
 #[async_trait::async_trait]
@@ -311,6 +353,10 @@ impl ShardWriter for TestWriter {
             {
                 return Err(ShardError::Misuse(self.header.id));
             }
+            if let Some(time) = self.faults.frame_time {
+                self.clock.sleep(time).await;
+                self.delivered_bytes.fetch_add(frame.payload.len(), Ordering::SeqCst);
+            }
             // A copy: a real drive does not keep the writer's buffers for ever.
             let payload = Bytes::copy_from_slice(&frame.payload);
             self.frames.push(Frame { payload, ..frame });
@@ -333,6 +379,13 @@ impl ShardWriter for TestWriter {
         let mut drives = self.drives.lock();
         drives.entry(self.drive).or_default().shards.insert(self.header.id, shard);
         Ok(())
+    }
+
+    fn delivery(&self) -> Option<DeliveryMeter> {
+        let bytes = self.delivered_bytes.clone();
+        self.faults
+            .frame_time
+            .map(|_| DeliveryMeter::new(move || bytes.load(Ordering::SeqCst) as u64))
     }
 }
 

@@ -116,7 +116,7 @@ async fn what_has_begun_never_waits_for_memory() {
     assert_eq!(bench.store.budget().available(), 0);
     for _ in 0..2 {
         let (blob, on_damage) = (blob.clone(), bench.on_damage());
-        let part = bench.store.read(blob.clone(), 0..blob.len, on_damage, None, base.clone());
+        let part = bench.store.read(blob.clone(), None, 0..blob.len, on_damage, None, base.clone());
         assert_same(&bench.in_time(collect(part)).await.expect("healthy drives"), &bytes);
     }
     drop((base, taken));

@@ -110,6 +110,44 @@ async fn the_grace_of_a_shard_grows_with_its_round_trip() {
     let bench = Bench::new("3+2", 5);
     bench.drives.set(drive(0), behind(Duration::from_millis(500)));
     bench.write_timed().await;
-    let grace = |number| bench.store.inner.drives.grace(std::iter::once(drive(number)));
+    let grace =
+        |number| bench.store.inner.drives.grace([drive(number)].into_iter(), Duration::ZERO);
     assert_eq!([grace(0), grace(1)], [4, 2].map(Duration::from_secs));
+}
+
+/// Drive `number` takes `frame_ms[number]` for each frame.
+fn behind_narrow_line(frame_ms: [u64; 6]) -> Bench {
+    let bench = Bench::new("4+2", 6);
+    for (number, ms) in frame_ms.into_iter().enumerate() {
+        let frame_time = (ms > 0).then(|| Duration::from_millis(ms));
+        bench.drives.set(drive(number), Faults { frame_time, ..Faults::default() });
+    }
+    bench
+}
+
+#[tokio::test]
+async fn a_blob_is_stored_whole_over_a_narrow_line_that_its_shards_share_unevenly() {
+    let bytes = pattern(2 << 20);
+    // The last shard is far behind; the quorum needs over 20 s; even the data shards need over a minute.
+    for frame_ms in [[0, 0, 400, 400, 400, 1500], [0, 0, 0, 0, 4000, 4000], [16_000; 6]] {
+        let bench = behind_narrow_line(frame_ms);
+        let blob = bench.in_time(bench.write(&bytes)).await.expect("every shard moves");
+        assert_eq!((blob.geometry, blob.missing.len()), (geometry("4+2"), 0), "{frame_ms:?}");
+    }
+}
+
+#[tokio::test]
+async fn one_crawling_shard_does_not_hold_up_a_fast_write() {
+    let bench = behind_narrow_line([0, 0, 0, 0, 0, 1500]);
+    let (written, took) = bench.timed(bench.write(&pattern(2 << 20))).await;
+    assert_eq!(written.expect("five are fast").missing.len(), 1);
+    assert!(took < Duration::from_secs(3), "{took:?}");
+}
+
+#[tokio::test]
+async fn a_shard_that_stands_still_is_left_behind_on_a_narrow_line_too() {
+    let bench = behind_narrow_line([0, 0, 1000, 1000, 1000, 3_600_000]);
+    let (written, took) = bench.timed(bench.write(&pattern(2 << 20))).await;
+    assert_eq!(written.expect("five move").missing.len(), 1);
+    assert!(took < Duration::from_secs(20), "{took:?}");
 }

@@ -127,10 +127,7 @@ async fn drives_that_answer_at_once_get_small_reads_just_in_time() {
     assert_same(&collect(stream).await.expect("healthy drives"), &bytes[first.len()..]);
     let counts: Vec<u32> = bench.drives.asked().iter().map(|asked| asked.count).collect();
     assert_eq!(counts, [2; 4 * 4]);
-    // A piece that a connection still holds keeps its window paid for.
-    let available = bench.store.budget().available();
-    drop(first);
-    assert_eq!(bench.store.budget().available() - available, 1 << 20);
+    assert!(first.len() <= FRAME_BYTES, "a slow connection keeps no window in memory");
 }
 
 #[tokio::test]
@@ -139,7 +136,7 @@ async fn a_lazy_read_touches_no_drive_before_the_first_poll() {
     let bytes = pattern(500_000);
     let blob = bench.write(&bytes).await.expect("healthy drives");
     let base = bench.store.base(blob.len, blob.geometry).await.expect("room");
-    let stream = bench.store.read(blob, 100..400_000, bench.on_damage(), None, base);
+    let stream = bench.store.read(blob, None, 100..400_000, bench.on_damage(), None, base);
     tokio::task::yield_now().await;
     assert_eq!(bench.drives.asked(), vec![]);
     assert_same(&collect(stream).await.expect("healthy drives"), &bytes[100..400_000]);

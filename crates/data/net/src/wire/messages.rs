@@ -195,6 +195,9 @@ pub(crate) struct Frames {
     pub(crate) lens: Vec<u32>,
     #[prost(fixed64, repeated, tag = "2")]
     pub(crate) checksums: Vec<u64>,
+    /// Set in an answer that came from the page cache. Version 0.4 never sets it.
+    #[prost(bool, tag = "3")]
+    pub(crate) are_cached: bool,
 }
 
 /// What [`Presence`] says of each copy.

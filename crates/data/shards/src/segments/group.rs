@@ -99,12 +99,12 @@ impl Group {
         if !prepared.is_unchanged(file, tail.end).map_err(|error| ("measure", error))? {
             return Ok(false);
         }
-        let mut buffers = self.buffers(frames);
-        let zeroes = prepared.add_group(&buffers, tail.end);
-        if !zeroes.is_empty() {
-            buffers.push(IoSlice::new(&zeroes));
-        }
+        let buffers = self.buffers(frames);
         file.write_at(&buffers, tail.end).map_err(|error| ("write", error))?;
+        if let Some(zeroes) = prepared.add_group(&buffers, tail.end) {
+            let written = file.write_zeroes(zeroes.start, (zeroes.end - zeroes.start) as usize);
+            written.map_err(|error| ("write", error))?;
+        }
         file.sync().map_err(|error| ("sync", error))?;
         file.is_at(path).map_err(|error| ("look for", error))
     }

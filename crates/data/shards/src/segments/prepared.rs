@@ -5,6 +5,7 @@
 //! write to each of its blocks changes metadata too.
 
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -58,9 +59,10 @@ impl PreparedSpace {
         }
     }
 
-    /// Notes a group that is about to be written at `offset`. Returns the zeroes that must follow it in that write.
-    pub(super) fn add_group(&mut self, group: &[IoSlice<'_>], offset: u64) -> Vec<u8> {
-        let Some(drive) = &self.drive else { return Vec::new() };
+    /// Notes a group that was written at `offset`. Returns the range of the file that must get zeroes before
+    /// the group's sync.
+    pub(super) fn add_group(&mut self, group: &[IoSlice<'_>], offset: u64) -> Option<Range<u64>> {
+        let drive = self.drive.as_ref()?;
         let backwards = group.iter().rev().flat_map(|buffer| buffer.iter().rev());
         self.mark = backwards.take(MARK_BYTES).copied().collect();
         let len: u64 = group.iter().map(|buffer| buffer.len() as u64).sum();
@@ -69,11 +71,11 @@ impl PreparedSpace {
         let is_due = group_end > self.end && len <= SMALL_GROUP_BYTES && now >= self.next_step_at;
         // On a full drive, zeroes must not take the room that deletes need.
         if !is_due || drive.room_bytes() < STEP_BYTES {
-            return Vec::new();
+            return None;
         }
         self.end = group_end.next_multiple_of(STEP_BYTES);
         self.next_step_at = now + STEP_INTERVAL;
-        vec![0; (self.end - group_end) as usize]
+        Some(group_end..self.end).filter(|zeroes| !zeroes.is_empty())
     }
 
     /// Cuts the zeroes off, because the trailer must end the file.

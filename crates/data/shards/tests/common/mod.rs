@@ -35,6 +35,7 @@ pub fn options() -> StoreOptions {
         open_files: 4,
         segment_bytes: 64 * 1024,
         segment_records: 65_536,
+        ..StoreOptions::default()
     }
 }
 

@@ -27,7 +27,8 @@ pub(crate) struct BodyTarget<'a> {
 pub(crate) struct Taken {
     pub(crate) bytes: TakenBytes,
     pub(crate) len: u64,
-    pub(crate) md5: [u8; 16],
+    /// `None` only after [`Engine::take_without_md5`], which gives a checksum.
+    pub(crate) md5: Option<[u8; 16]>,
     pub(crate) checksum: Option<ChecksumValue>,
 }
 
@@ -94,36 +95,91 @@ impl Engine {
         declared: DeclaredDigests,
         algorithm: Option<ChecksumAlgorithm>,
     ) -> Result<Taken, TakeError> {
-        let BodyTarget { home, asked, key } = target;
         let algorithm = declared.checksum.as_ref().map(|c| c.algorithm).or(algorithm);
         let mut hasher = Hasher::pooled(&self.inner.md5, len, true, algorithm);
         let bytes = if is_inline && len <= limits::WHOLE_COPY_MAX_BYTES as u64 {
             let budget = self.inner.blobs.budget();
             let held = budget.acquire(len as usize).await.map_err(|Busy| StoreError::Busy)?;
-            let bytes = seal_inline(key, collect(len, body, &mut hasher).await?);
+            let bytes = seal_inline(target.key, collect(len, body, &mut hasher).await?);
             TakenBytes::Inline { bytes, _held: held }
         } else {
-            let mut body: BodyStream = Box::pin(body.fuse());
-            let (blobs, began) = (&self.inner.blobs, self.inner.runtime.clock.monotonic());
-            let cipher = key.map(|key| key.cipher(len));
-            let blob = blobs.write_sealed(
-                home.bucket(),
-                blobs.topology().spec_for(asked, len),
-                len,
-                &mut body,
-                &mut hasher,
-                cipher.as_ref(),
-            );
-            let blob = blob.await?;
-            let pending = Pending::new(blob, self.clone(), home, began);
-            expect_end(&mut body).await?;
-            TakenBytes::Blob(pending)
+            self.take_blob(target, len, body, &mut hasher).await?
         };
-        let digests = hasher.finish().await;
-        let md5 = digests.md5.ok_or(TakeError::Digest(DigestMismatch::Md5))?;
-        let checksum = verify(declared, digests).map_err(TakeError::Digest)?;
-        Ok(Taken { bytes, len, md5, checksum })
+        verified(bytes, len, hasher, declared).await
     }
+
+    /// As [`Self::take_body`] for a large body with a checksum: see [`super::opaque_etag`].
+    #[runtime::boxed]
+    pub(crate) async fn take_without_md5<'a>(
+        &'a self,
+        target: BodyTarget<'a>,
+        len: u64,
+        body: BodyStream,
+        declared: DeclaredDigests,
+        algorithm: Option<ChecksumAlgorithm>,
+    ) -> Result<Taken, TakeError> {
+        let algorithm = declared.checksum.as_ref().map(|c| c.algorithm).or(algorithm);
+        let mut hasher = Hasher::pooled(&self.inner.md5, len, false, algorithm);
+        let bytes = self.take_blob(target, len, body, &mut hasher).await?;
+        verified(bytes, len, hasher, declared).await
+    }
+
+    async fn take_blob(
+        &self,
+        target: BodyTarget<'_>,
+        len: u64,
+        body: BodyStream,
+        hasher: &mut Hasher,
+    ) -> Result<TakenBytes, TakeError> {
+        let mut body: BodyStream = Box::pin(body.fuse());
+        let pending = self.write_blob(target, len, &mut body, hasher).await?;
+        expect_end(&mut body).await?;
+        Ok(TakenBytes::Blob(pending))
+    }
+
+    /// Makes `len` bytes of `body` durable as a blob at `target`.
+    pub(crate) async fn write_blob(
+        &self,
+        target: BodyTarget<'_>,
+        len: u64,
+        body: &mut BodyStream,
+        hasher: &mut Hasher,
+    ) -> Result<Pending, StoreError> {
+        let BodyTarget { home, asked, key } = target;
+        let blobs = &self.inner.blobs;
+        let began = self.inner.runtime.clock.monotonic();
+        let cipher = key.map(|key| key.cipher(len));
+        let asked = blobs.topology().spec_for(asked, len);
+        let blob = blobs.write_sealed(home.bucket(), asked, len, body, hasher, cipher.as_ref());
+        Ok(Pending::new(blob.await?, self.clone(), home, began))
+    }
+}
+
+/// As [`Engine::take_body`], for a small body that is already durable as `blob`.
+pub(crate) async fn take_written(
+    blob: Pending,
+    len: u64,
+    body: BodyStream,
+    declared: DeclaredDigests,
+) -> Result<Taken, TakeError> {
+    let mut hasher = Hasher::new(true, declared.checksum.as_ref().map(|it| it.algorithm));
+    collect(len, body, &mut hasher).await?;
+    verified(TakenBytes::Blob(blob), len, hasher, declared).await
+}
+
+async fn verified(
+    bytes: TakenBytes,
+    len: u64,
+    hasher: Hasher,
+    declared: DeclaredDigests,
+) -> Result<Taken, TakeError> {
+    let digests = hasher.finish().await;
+    let md5 = digests.md5;
+    if md5.is_none() && digests.checksum.is_none() {
+        return Err(TakeError::Digest(DigestMismatch::Md5));
+    }
+    let checksum = verify(declared, digests).map_err(TakeError::Digest)?;
+    Ok(Taken { bytes, len, md5, checksum })
 }
 
 /// All of a small body.

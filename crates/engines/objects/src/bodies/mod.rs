@@ -2,6 +2,7 @@
 
 pub(crate) mod cache;
 pub(crate) mod intake;
+pub(crate) mod opaque_etag;
 pub(crate) mod parts;
 pub(crate) mod parts_reader;
 pub(crate) mod route;

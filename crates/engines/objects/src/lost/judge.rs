@@ -171,7 +171,7 @@ impl Engine {
         count: &ShardTally,
     ) -> CopyVerdict {
         let read = async {
-            let bytes = self.open_blob(home, blob, 0..blob.len).await?;
+            let bytes = self.open_blob(home, blob, None, 0..blob.len).await?;
             // Each frame has its checksum.
             let expected = BodyDigests { len: blob.len, ..BodyDigests::default() };
             copy_verdict::read_whole(bytes.map_err(Failure::from).boxed(), &expected).await

@@ -54,15 +54,16 @@ pub enum RefillError {
 fn digests_of(object: &Object, piece: &BodyPiece) -> Result<BodyDigests, RefillError> {
     let len = piece.range.end - piece.range.start;
     if let Some(Part { md5, checksum, .. }) = &piece.part {
-        return Ok(BodyDigests { len, md5: Some(*md5), checksum: checksum.clone() });
+        let md5 = object.has_md5_of_part(checksum.as_ref()).then_some(*md5);
+        return Ok(BodyDigests { len, md5, checksum: checksum.clone() });
     }
-    let is_md5 = object.etag.parts == 0 && !object.replication.has_foreign_etag;
+    let md5 = object.md5();
     let checksum = object.checksum.as_ref().filter(|it| it.kind == ChecksumKind::FullObject);
-    if !is_md5 && checksum.is_none() {
+    if md5.is_none() && checksum.is_none() {
         return Err(RefillError::NoEvidence);
     }
     let checksum = checksum.map(|it| it.value.clone());
-    Ok(BodyDigests { len, md5: is_md5.then_some(object.etag.md5), checksum })
+    Ok(BodyDigests { len, md5, checksum })
 }
 
 fn declared(BodyDigests { md5, checksum, .. }: BodyDigests) -> DeclaredDigests {

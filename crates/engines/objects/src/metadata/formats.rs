@@ -16,6 +16,7 @@ const RECHECK: Duration = Duration::from_secs(2);
 pub(crate) struct SeenFormat {
     is_2: AtomicBool,
     is_3: AtomicBool,
+    is_5: AtomicBool,
     /// The last read that found format 1, on the monotonic clock.
     read_at: Mutex<Option<Duration>>,
 }
@@ -49,6 +50,14 @@ impl Engine {
             seen.load(Ordering::Relaxed) || tenancy::formats::is_format_3(&*self.inner.kv).await?;
         seen.fetch_or(is_3, Ordering::Relaxed);
         if is_3 { Ok(()) } else { Err(Failure::NeedsFormat3(feature)) }
+    }
+
+    pub(crate) async fn has_format_5(&self) -> Result<bool, Failure> {
+        let seen = &self.inner.format.is_5;
+        let is_5 =
+            seen.load(Ordering::Relaxed) || tenancy::formats::is_format_5(&*self.inner.kv).await?;
+        seen.fetch_or(is_5, Ordering::Relaxed);
+        Ok(is_5)
     }
 
     /// Whether the cluster uses format 2. A "no" may be two seconds old.

@@ -76,7 +76,7 @@ impl Engine {
         let EstimateError { padding_bytes, surplus } = std::mem::take(&mut *error.lock());
         if padding_bytes == 0 && surplus.is_empty() {
             let digests =
-                blobs::digest::Digests { md5: Some(first.md5), checksum: first.checksum.clone() };
+                blobs::digest::Digests { md5: first.md5, checksum: first.checksum.clone() };
             verify(declared, digests)?;
             return Ok((first, None));
         }

@@ -10,6 +10,7 @@ pub(crate) mod delete;
 pub(crate) mod estimated;
 pub(crate) mod export;
 pub(crate) mod get;
+pub(crate) mod head_start;
 pub(crate) mod inventory;
 pub(crate) mod list;
 pub(crate) mod list_versions;

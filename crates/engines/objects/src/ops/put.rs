@@ -6,7 +6,7 @@ use bucket_rules::ChangeKind;
 use kv::Attempt;
 use object_records::lock::ObjectLock;
 use object_records::object::{Body, Object};
-use object_records::replica::ReplicaSource;
+use object_records::replica::{ReplicaSource, ReplicationFacts};
 use object_records::version::{Lineage, Version};
 use object_records::{BlobLocation, Etag, Place};
 use tenancy::{BucketRef, ObjectCheck};
@@ -14,7 +14,8 @@ use types::{StorageClass, limits};
 
 use std::sync::atomic::Ordering;
 
-use crate::bodies::intake::{BodyTarget, Taken};
+use crate::bodies::intake::{BodyTarget, Taken, take_written};
+use crate::bodies::opaque_etag;
 use crate::engine::Engine;
 use crate::error::{Failure, PutError};
 use crate::metadata::bucket_settings::BucketState;
@@ -27,6 +28,7 @@ use crate::model::{
 };
 use crate::ops::acl;
 use crate::ops::estimated::ESTIMATE_ERROR_MAX_BYTES;
+use crate::ops::head_start::{CopyTarget, HeadStart, WrittenCopies};
 use crate::ops::replica::{self, ReplicaPlace};
 use crate::sealing::{BodyKey, EncryptionRequest};
 use crate::settings::classes::Chosen;
@@ -42,6 +44,16 @@ struct PutTerms<'a> {
     encryption: EncryptionRequest,
     key: Option<BodyKey>,
     floor: FirstRead,
+}
+
+/// What is known of a body when its PUT begins.
+enum BodyState {
+    /// Its length.
+    Unread,
+    /// An estimate of its length.
+    Estimated,
+    /// Its copies may be written already.
+    Begun(Box<HeadStart>),
 }
 
 impl PutTerms<'_> {
@@ -60,7 +72,20 @@ impl Engine {
         proof: impl Into<WriteProof>,
         request: PutRequest,
     ) -> Result<WriteResult, PutError> {
-        self.put(proof.into(), request, true).await
+        self.put(proof.into(), request, BodyState::Unread).await
+    }
+
+    /// As [`Self::put_object`] for a body that [`HeadStart::write`] has returned.
+    ///
+    /// # Errors
+    /// As [`Self::put_object`].
+    pub async fn put_after(
+        &self,
+        head_start: HeadStart,
+        proof: impl Into<WriteProof>,
+        request: PutRequest,
+    ) -> Result<WriteResult, PutError> {
+        self.put(proof.into(), request, BodyState::Begun(Box::new(head_start))).await
     }
 
     /// As [`Self::put_object`] for a body whose length may differ from the request's by [`crate::ESTIMATE_ERROR_MAX_BYTES`]. A body that does
@@ -73,7 +98,7 @@ impl Engine {
         proof: impl Into<WriteProof>,
         request: PutRequest,
     ) -> Result<WriteResult, PutError> {
-        self.put(proof.into(), request, false).await
+        self.put(proof.into(), request, BodyState::Estimated).await
     }
 
     #[runtime::boxed]
@@ -81,12 +106,13 @@ impl Engine {
         &self,
         proof: WriteProof,
         request: PutRequest,
-        is_len_exact: bool,
+        state: BodyState,
     ) -> Result<WriteResult, PutError> {
         if request.len > limits::PUT_MAX_BYTES {
             return Err(PutError::TooLarge);
         }
         let floor = proof.writer.read_floor();
+        let writer = proof.writer.principal().map(|principal| principal.access_key.clone());
         let (target, read_check) = proof.into_parts();
         let place = Place::of(&target);
         let PutRequest { len, headers, class, digests, conditions, body, mut options } = request;
@@ -120,29 +146,47 @@ impl Engine {
             }
             self.probe_seal(bucket, &terms.encryption, key).await?;
         }
-        let error = if is_len_exact { 0 } else { ESTIMATE_ERROR_MAX_BYTES };
+        let is_estimated = matches!(state, BodyState::Estimated);
+        let error = if is_estimated { ESTIMATE_ERROR_MAX_BYTES } else { 0 };
         if !waives_quota {
             self.admit_object(&target, len.saturating_sub(error)).await?;
         }
         let to = BodyTarget { home: place.home, asked, key };
-        let taken = if is_len_exact {
-            self.take_body(to, len, body, digests, None).await?
-        } else {
+        let copy_target = CopyTarget { home: place.home, asked, is_sealed: key.is_some() };
+        let written = match state {
+            BodyState::Begun(head_start) => head_start.take(copy_target, len),
+            BodyState::Unread | BodyState::Estimated => None,
+        };
+        let may_skip_md5 = opaque_etag::is_md5_optional(len, &digests)
+            && digests.checksum.is_some()
+            && replica.is_none();
+        let taken = if let Some(WrittenCopies { key, blob }) = written {
+            terms.key = key;
+            take_written(blob, len, body, digests).await?
+        } else if is_estimated {
             let (taken, new_key) = Box::pin(self.take_estimated(to, len, body, digests)).await?;
             terms.key = new_key.or(terms.key);
             taken
+        } else if may_skip_md5 && self.put_skips_md5(bucket, &terms.encryption).await? {
+            self.take_without_md5(to, len, body, digests, None).await?
+        } else {
+            self.take_body(to, len, body, digests, None).await?
         };
         let object = Object {
             tags: tags.unwrap_or_default(),
             acl,
             ..self.object_of(place, class, headers, &taken)
         };
-        match replica {
+        let result = match replica {
             Some(source) => {
-                Box::pin(self.commit_replica(place, object, &source, &terms, taken)).await
+                Box::pin(self.commit_replica(place, object, &source, &terms, taken)).await?
             }
-            None => Box::pin(self.commit_put(place, object, &terms, taken)).await,
+            None => Box::pin(self.commit_put(place, object, &terms, taken)).await?,
+        };
+        if let Some(writer) = &writer {
+            self.inner.writer_runs.extend(writer, &bucket.name, len, copy_target);
         }
+        Ok(result)
     }
 
     /// Refuses options that the cluster cannot store yet, and drops an ACL that needs no place in the record.
@@ -312,9 +356,11 @@ impl Engine {
             Some(blob) => Body::Blob { home: place.home.bucket(), blob: BlobLocation::of(blob) },
             None => Body::Inline,
         };
+        let random = || self.inner.runtime.entropy.u128().to_be_bytes();
+        let has_foreign_etag = taken.md5.is_none();
         Object {
             len: taken.len,
-            etag: Etag::of_md5(taken.md5),
+            etag: Etag::of_md5(taken.md5.unwrap_or_else(random)),
             last_modified: self.now(),
             checksum: taken.checksum.clone().map(|value| StoredChecksum {
                 value,
@@ -333,7 +379,7 @@ impl Engine {
             acl: None,
             is_counted: false,
             snapshot: Default::default(),
-            replication: Default::default(),
+            replication: ReplicationFacts { has_foreign_etag, ..ReplicationFacts::default() },
         }
     }
 

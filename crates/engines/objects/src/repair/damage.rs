@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use blobs::{Damage, DamageKind, OnDamage, ReadBase, Relocate};
 use futures::FutureExt as _;
+use keys::frames::FrameCipher;
 use net::{DriveState, ShardId};
 use object_records::blob::{self, Blob};
 use object_records::counter::{self, Counter};
@@ -153,15 +154,17 @@ impl DamageQueue {
 }
 
 impl Engine {
-    /// Begins to read `range` of a blob: the first bytes have been read and verified when this returns.
+    /// Begins to read `range` of a blob, or of its plaintext if there is a `cipher`: the first bytes have been read and verified when this returns.
     pub(crate) async fn open_blob(
         &self,
         home: Home,
         blob: &BlobLocation,
+        cipher: Option<FrameCipher>,
         range: Range<u64>,
     ) -> Result<OutputStream, Failure> {
         let (on_damage, relocate) = self.callbacks(home);
-        let opened = self.inner.blobs.open(blob.to_stored(), range, on_damage, Some(relocate));
+        let blobs = &self.inner.blobs;
+        let opened = blobs.open_sealed(blob.to_stored(), cipher, range, on_damage, Some(relocate));
         opened.await.map_err(|error| self.first_read_failure(error))
     }
 
@@ -211,11 +214,12 @@ impl Engine {
         &self,
         home: Home,
         blob: &BlobLocation,
+        cipher: Option<FrameCipher>,
         range: Range<u64>,
         base: Arc<ReadBase>,
     ) -> OutputStream {
         let (on_damage, relocate) = self.callbacks(home);
-        self.inner.blobs.read(blob.to_stored(), range, on_damage, Some(relocate), base)
+        self.inner.blobs.read(blob.to_stored(), cipher, range, on_damage, Some(relocate), base)
     }
 
     /// What a read of a blob calls when it meets damage, or does not find a copy where it should be.

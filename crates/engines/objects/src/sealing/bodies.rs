@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use blobs::ReadBase;
 use bytes::Bytes;
-use futures::{StreamExt as _, stream};
 use keys::frames::{FrameCipher, PLAIN_FRAME_BYTES, TAG_BYTES};
 use object_records::{BlobLocation, Home};
 use types::limits::WHOLE_COPY_MAX_BYTES;
@@ -50,18 +49,9 @@ impl Engine {
         range: Range<u64>,
         base: Option<Arc<ReadBase>>,
     ) -> Result<OutputStream, Failure> {
-        let stored = cipher.as_ref().map_or(range.clone(), |cipher| cipher.sealed_range(&range));
-        let is_lazy = base.is_some();
-        let stored = match base {
-            Some(base) => self.read_blob(home, blob, stored, base),
-            None => self.open_blob(home, blob, stored).await?,
-        };
-        let Some(cipher) = cipher else { return Ok(stored) };
-        let mut plain = self.inner.blobs.unseal(blob.id, stored, cipher, range);
-        if is_lazy {
-            return Ok(plain);
+        match base {
+            Some(base) => Ok(self.read_blob(home, blob, cipher, range, base)),
+            None => self.open_blob(home, blob, cipher, range).await,
         }
-        let first = plain.next().await.transpose()?;
-        Ok(Box::pin(stream::iter(first.map(Ok)).chain(plain)))
     }
 }

@@ -75,8 +75,7 @@ impl SitePiece {
             blob: None,
             seal_id: None,
         };
-        let has_md5 = object.etag.parts == 0 && !object.replication.has_foreign_etag;
-        Self { number: 1, part, has_md5 }
+        Self { number: 1, part, has_md5: object.md5().is_some() }
     }
 }
 
@@ -233,7 +232,8 @@ impl Engine {
             let mut pieces = Vec::new();
             while let Some(located) = parts.next().await? {
                 let part = Part { blob: None, seal_id: None, ..located.part };
-                pieces.push(SitePiece { number: located.number, part, has_md5: true });
+                let has_md5 = found.object.has_md5_of_part(part.checksum.as_ref());
+                pieces.push(SitePiece { number: located.number, part, has_md5 });
             }
             let is_whole = pieces.len() == set.count as usize;
             return if is_whole { Ok(Some(pieces)) } else { Err(Failure::Damaged("part")) };

@@ -302,8 +302,8 @@ impl BucketCopy {
         let target = BodyTarget { home: self.home, asked: upload.asked, key: key.as_ref() };
         let mut taken =
             engine.take_body(target, piece.part.len, body, declared(piece), None).await?;
-        let part =
-            &Part { md5: taken.md5, seal_id: key.map(|key| key.seal_id), ..piece.part.clone() };
+        let md5 = taken.md5.unwrap_or(piece.part.md5);
+        let part = &Part { md5, seal_id: key.map(|key| key.seal_id), ..piece.part.clone() };
         let part_key = &part::key(self.home, stage, piece.number);
         let committer = &Committer::new(engine, part_key.clone());
         kv::transact_with(&engine.inner.runtime, &mut taken.bytes, |bytes| async move {

@@ -137,8 +137,7 @@ impl BodyMove<'_> {
                 engine.seal_for(&bucket, &stored.bucket, &request, Some(&key)).await?
             }
         };
-        let is_md5 = object.etag.parts == 0 && !object.replication.has_foreign_etag;
-        let md5 = is_md5.then_some(object.etag.md5);
+        let md5 = object.md5();
         let whole = |blob| PlainPiece { former_key, offset: 0, len: object.len, md5, blob };
         let (moved, inline) = match &object.body {
             Body::Inline => (MovedBody::InPlace, Some(self.seal_piece(whole(None), &key).await?)),
@@ -178,7 +177,9 @@ impl BodyMove<'_> {
         while let Some((number, part, _)) = parts.next().await? {
             let key = key.for_part(engine.inner.runtime.entropy.as_ref());
             let blob = part.blob.as_ref();
-            let piece = PlainPiece { former_key, offset, len: part.len, md5: Some(part.md5), blob };
+            let has_md5 = self.stored.object.has_md5_of_part(part.checksum.as_ref());
+            let md5 = has_md5.then_some(part.md5);
+            let piece = PlainPiece { former_key, offset, len: part.len, md5, blob };
             let mut bytes = self.seal_piece(piece, &key).await?;
             offset += part.len;
             let part = Part { seal_id: Some(key.seal_id), ..part };

@@ -124,6 +124,7 @@ impl Machine {
             open_files: 8,
             segment_bytes: 64 * 1024,
             segment_records: 65_536,
+            ..StoreOptions::default()
         };
         let mut stores = HashMap::new();
         for drive in drives() {

@@ -49,15 +49,15 @@ fn describe(object: &Object, parts: &[PartInfo], kind: TargetKind) -> UploadDesc
     let describe_part = |part: &PartInfo| {
         // A copy may have another checksum than its parts.
         let checksum = part.checksum.as_ref().filter(|it| Some(it.algorithm()) == algorithm);
+        let has_md5 = object.has_md5_of_part(part.checksum.as_ref());
         UploadPart {
             number: part.number.get().into(),
             len: part.len,
-            md5: Etag::parse(&part.etag).map(|etag| etag.md5),
+            md5: Etag::parse(&part.etag).filter(|_| has_md5).map(|etag| etag.md5),
             checksum: checksum.map(|it| it.to_base64()),
         }
     };
-    let has_md5 =
-        parts.is_empty() && object.etag.parts == 0 && !object.replication.has_foreign_etag;
+    let md5 = object.md5().filter(|_| parts.is_empty());
     let parts = Vec::from_iter(parts.iter().map(describe_part));
     // MinIO computes no checksum that a part does not declare. It keeps the source's ETag with a single PUT too.
     let needs_put = kind == TargetKind::Minio
@@ -71,7 +71,7 @@ fn describe(object: &Object, parts: &[PartInfo], kind: TargetKind) -> UploadDesc
         } else {
             UploadLayout::Parts(parts)
         },
-        md5: has_md5.then_some(object.etag.md5),
+        md5,
         checksum: object.checksum.as_ref().map(|it| UploadChecksum {
             algorithm: format!("{:?}", it.value.algorithm()).to_ascii_lowercase(),
             value: it.value.to_base64(),

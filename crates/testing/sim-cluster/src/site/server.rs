@@ -282,7 +282,8 @@ impl Server {
             "--console-listen=off".to_owned(),
             "--access-log=off".to_owned(),
             // Some rare paths are logged only at this level.
-            "--log-level=info,kv_raft::network=debug,kv_raft::shared=debug".to_owned(),
+            "--log-level=info,kv_raft::network=debug,kv_raft::shared=debug,net::grpc=debug"
+                .to_owned(),
         ];
         arguments.extend(site.plan.settings.iter().cloned());
         if let Some(interval) = site.plan.backup_interval.filter(|_| !self.is_gateway) {

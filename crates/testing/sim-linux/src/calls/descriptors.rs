@@ -55,6 +55,11 @@ impl Call<'_> {
 
     pub(super) fn device_control(&mut self, descriptor: u64, request: u64, value: u64) -> Reply {
         let id = self.object(descriptor)?;
+        if let (libc::TIOCOUTQ, ObjectKind::Stream(end)) = (request, &self.kernel.objects[id].kind)
+        {
+            self.memory.write(value, self.kernel.network.unacknowledged_bytes(*end) as i32);
+            return Ok(0);
+        }
         if request != libc::FIONBIO {
             return fail(libc::ENOTTY);
         }

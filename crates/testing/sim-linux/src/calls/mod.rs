@@ -147,7 +147,7 @@ impl Call<'_> {
             libc::SYS_getsockname => self.own_address(a, b, c),
             libc::SYS_getpeername => self.peer_address(a, b, c),
             libc::SYS_getsockopt => self.option(a, c as i32, d, e),
-            libc::SYS_setsockopt => sockets::set_option(b as i32),
+            libc::SYS_setsockopt => self.set_option(a, b as i32, c as i32, d),
             libc::SYS_recvfrom => self.receive(a, self.memory.bytes(b, c), d as i32),
             libc::SYS_sendto => self.write(a, vec![self.memory.bytes(b, c)], None),
             libc::SYS_sendmsg => self.send_message(a, b),

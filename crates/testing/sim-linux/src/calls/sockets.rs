@@ -2,20 +2,16 @@
 
 use std::collections::VecDeque;
 use std::net::{Ipv4Addr, SocketAddrV4};
+use std::time::Duration;
 
 use super::{Call, HERE, Reply, Stop, USER, fail};
 use crate::cpu::Plain as _;
 use crate::disk::NodeKind;
 use crate::machine::DiskPath;
-use crate::net::{DatagramSocket, Listener, SocketPlace};
+use crate::net::{DatagramSocket, Listener, SocketPlace, StreamOption};
 use crate::object::{Errno, ObjectId, ObjectKind};
 
 const BUFFER_BYTES: i32 = 16 << 20;
-
-/// UDP has no offloading. The other options change nothing in the model.
-pub(super) fn set_option(level: i32) -> Reply {
-    if level == libc::SOL_UDP { fail(libc::ENOPROTOOPT) } else { Ok(0) }
-}
 
 fn flags_of(kind: i32) -> i32 {
     libc::O_RDWR | (kind & libc::SOCK_NONBLOCK)
@@ -31,6 +27,38 @@ impl Call<'_> {
             _ => return fail(libc::EAFNOSUPPORT),
         };
         self.add(socket, flags_of(kind))
+    }
+
+    /// UDP has no offloading. Only the options that end a connection change anything in the model.
+    pub(super) fn set_option(
+        &mut self,
+        descriptor: u64,
+        level: i32,
+        name: i32,
+        place: u64,
+    ) -> Reply {
+        if level == libc::SOL_UDP {
+            return fail(libc::ENOPROTOOPT);
+        }
+        let id = self.object(descriptor)?;
+        let ObjectKind::Stream(end) = self.kernel.objects[id].kind else { return Ok(0) };
+        let option = match (level, name) {
+            (libc::SOL_SOCKET, libc::SO_LINGER)
+                if self.memory.read::<[i32; 2]>(place) == [1, 0] =>
+            {
+                StreamOption::ResetOnClose
+            }
+            (libc::SOL_TCP, libc::TCP_KEEPIDLE) => {
+                StreamOption::ProbeEvery(Duration::from_secs(self.memory.read::<u32>(place).into()))
+            }
+            (libc::SOL_TCP, libc::TCP_USER_TIMEOUT) => {
+                let millis = self.memory.read::<u32>(place);
+                StreamOption::SendTimeout(Duration::from_millis(millis.into()))
+            }
+            _ => return Ok(0),
+        };
+        self.kernel.set_stream_option(end, option);
+        Ok(0)
     }
 
     pub(super) fn socket_pair(&mut self, kind: i32, place: u64) -> Reply {

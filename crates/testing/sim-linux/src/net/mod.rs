@@ -9,7 +9,7 @@ use std::time::Duration;
 
 pub(crate) use datagram::{Datagram, DatagramSocket};
 use stream::Connection;
-pub(crate) use stream::StreamEnd;
+pub(crate) use stream::{StreamEnd, StreamOption};
 
 use crate::cpu::clock;
 use crate::disk::Inode;

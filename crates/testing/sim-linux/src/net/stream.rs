@@ -34,6 +34,16 @@ pub(crate) struct StreamEnd {
     side: usize,
 }
 
+/// What a program may change of one end.
+#[derive(Clone, Copy)]
+pub(crate) enum StreamOption {
+    /// `close` discards the unsent bytes.
+    ResetOnClose,
+    /// An idle end checks that its peer still knows the connection.
+    ProbeEvery(Duration),
+    SendTimeout(Duration),
+}
+
 pub(super) struct Connection {
     ends: [EndState; 2],
 }
@@ -57,6 +67,8 @@ struct EndState {
     has_vanished: bool,
     stalled_since: Option<Duration>,
     unacknowledged: u32,
+    resets_on_close: bool,
+    send_timeout: Duration,
 }
 
 struct Segment {
@@ -68,6 +80,7 @@ enum Payload {
     Call,
     Accept,
     Data(Vec<u8>),
+    Probe,
     End,
     Reset,
 }
@@ -95,6 +108,8 @@ impl EndState {
             has_vanished: false,
             stalled_since: None,
             unacknowledged: 0,
+            resets_on_close: false,
+            send_timeout: SEND_TIMEOUT,
         }
     }
 }
@@ -123,6 +138,10 @@ impl Network {
 
     pub(crate) fn peer_address(&self, end: StreamEnd) -> SocketAddrV4 {
         self.address(end.peer())
+    }
+
+    pub(crate) fn unacknowledged_bytes(&self, sender: StreamEnd) -> usize {
+        self.end(sender).outbox_bytes
     }
 
     /// Fails with `EAGAIN` while the call is under way.
@@ -265,11 +284,39 @@ impl Kernel {
     pub(crate) fn close_stream(&mut self, end: StreamEnd) {
         let state = self.network.end_mut(end);
         state.object = None;
-        if std::mem::take(&mut state.inbox).is_empty() {
+        if state.resets_on_close {
+            // The first segment has its timer, and counts as being on the line.
+            state.outbox.truncate(1);
+            state.outbox_bytes = state.outbox.iter().map(|segment| segment.payload.len()).sum();
+        }
+        if std::mem::take(&mut state.inbox).is_empty() && !state.resets_on_close {
             self.shut_down(end);
         } else {
             self.transmit(end, Payload::Reset);
         }
+    }
+
+    pub(crate) fn set_stream_option(&mut self, end: StreamEnd, option: StreamOption) {
+        let state = self.network.end_mut(end);
+        match option {
+            StreamOption::ResetOnClose => state.resets_on_close = true,
+            StreamOption::SendTimeout(limit) => state.send_timeout = limit,
+            StreamOption::ProbeEvery(every) => {
+                self.timers.set(clock::now() + every, TimedEvent::Probe(end, every));
+            }
+        }
+    }
+
+    /// TCP's keep-alive, for as long as the socket is open.
+    pub(crate) fn probe(&mut self, sender: StreamEnd, every: Duration) {
+        let state = self.network.end(sender);
+        if state.object.is_none() || state.error.is_some() || state.has_vanished {
+            return;
+        }
+        if state.outbox.is_empty() {
+            self.transmit(sender, Payload::Probe);
+        }
+        self.timers.set(clock::now() + every, TimedEvent::Probe(sender, every));
     }
 
     fn notify_end(&mut self, end: StreamEnd) {
@@ -333,15 +380,15 @@ impl Kernel {
         let state = self.network.end_mut(sender);
         let stalled = now - *state.stalled_since.get_or_insert(now);
         let first_pause = if state.is_open { RETRY_MIN } else { CONNECT_RETRY_MIN };
-        let limit = if state.is_open { SEND_TIMEOUT } else { CONNECT_TIMEOUT };
+        let limit = if state.is_open { state.send_timeout } else { CONNECT_TIMEOUT };
         if state.has_vanished {
             state.outbox.clear();
         } else if stalled >= limit {
             self.fail(sender, Errno(libc::ETIMEDOUT));
         } else {
             // Each pause is twice the previous one.
-            self.timers
-                .set(now + RETRY_MAX.min(stalled + first_pause), TimedEvent::Deliver(sender));
+            let pause = RETRY_MAX.min(stalled + first_pause).min(limit - stalled);
+            self.timers.set(now + pause, TimedEvent::Deliver(sender));
         }
     }
 
@@ -361,6 +408,7 @@ impl Kernel {
             Payload::Reset => self.fail(end, Errno(libc::ECONNREFUSED)),
             Payload::End => state.has_received_end = true,
             _ if state.object.is_none() || state.error.is_some() => self.reset(end),
+            Payload::Probe => return,
             Payload::Accept => state.is_open = true,
             Payload::Data(bytes) => state.inbox.extend(&bytes),
         }

@@ -15,6 +15,7 @@ use types::{PartNumber, limits};
 
 use super::UploadPlace;
 use crate::bodies::intake::{BodyTarget, Taken};
+use crate::bodies::opaque_etag;
 use crate::engine::Engine;
 use crate::error::{Failure, UploadError};
 use crate::metadata::bucket_settings::BucketState;
@@ -76,7 +77,11 @@ impl Engine {
         let algorithm = algorithm_for(&upload, &declared)?;
         self.admit_part(&place, number, len).await?;
         let to = BodyTarget { home: place.home, asked: upload.asked, key: key.as_ref() };
-        let taken = self.take_body(to, len, body, declared, algorithm).await?;
+        let may_skip_md5 = opaque_etag::is_md5_optional(len, &declared);
+        let taken = match may_skip_md5 && self.part_skips_md5(&upload).await? {
+            true => self.take_without_md5(to, len, body, declared, algorithm).await?,
+            false => self.take_body(to, len, body, declared, algorithm).await?,
+        };
         let result =
             Box::pin(self.commit_part(&place, number, taken, key.map(|key| key.seal_id))).await?;
         Ok(WriteResult { encryption: upload.seal.map(|seal| seal.encryption), ..result })
@@ -109,9 +114,11 @@ impl Engine {
     ) -> Result<WriteResult, UploadError> {
         let number = number.get();
         let key = &part::key(place.home, place.id, number);
+        let opaque = |checksum| opaque_etag::of_part(place.id, number, taken.len, checksum);
+        let md5 = taken.md5.or_else(|| taken.checksum.as_ref().map(opaque));
         let record = Part {
             len: taken.len,
-            md5: taken.md5,
+            md5: md5.ok_or(Failure::Damaged("checksum"))?,
             last_modified: self.now(),
             checksum: taken.checksum.clone(),
             blob: taken.bytes.blob().map(BlobLocation::of),
