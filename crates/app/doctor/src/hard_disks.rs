@@ -1,4 +1,4 @@
-//! Whether the metadata lies on rotating disks. Virtual disks often misreport that, so no finding is more than a note.
+//! Whether the drives, and the metadata, lie on rotating disks. Virtual disks often misreport that, so no finding is more than a note.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -7,13 +7,14 @@ use control::words::counted;
 use futures::future::join_all;
 use host::cluster::{Found, look_at};
 use runtime::disk::{Disk, RealDisk};
+use shards::DriveKind;
 use types::DriveId;
 
 use crate::probe::TimeLimit;
 use crate::report::DoctorFinding;
 use crate::report::FindingTopic::Disks;
 
-const VIRTUAL: &str = "ignore this on virtual disks, which often misreport it";
+const VIRTUAL: &str = "virtual disks often misreport it: set --drive-kind=ssd if they are SSDs";
 
 /// A drive whose device says whether it rotates.
 pub(crate) struct DriveMedium {
@@ -33,22 +34,37 @@ pub(crate) struct ReplicaFacts {
 }
 
 /// Leaves out the drives that hang, do not exist or do not say.
-pub(crate) async fn gather(drives: &[PathBuf], limit: TimeLimit) -> Vec<DriveMedium> {
+pub(crate) async fn gather(
+    drives: &[PathBuf],
+    kind: DriveKind,
+    limit: TimeLimit,
+) -> Vec<DriveMedium> {
     let ask = async |path: &PathBuf| {
         let path = path.clone();
-        limit.blocking(move || inspect(&path)).await?
+        limit.blocking(move || inspect(&path, kind)).await?
     };
     join_all(drives.iter().map(ask)).await.into_iter().flatten().collect()
 }
 
-fn inspect(path: &Path) -> Option<DriveMedium> {
+fn inspect(path: &Path, kind: DriveKind) -> Option<DriveMedium> {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-    let rotates = disk.rotates(path)?;
+    let rotates = kind.rotates(&*disk, path)?;
     let id = match look_at(&disk, path) {
         Found::Drive(identity) => Some(identity.drive),
         _ => None,
     };
     Some(DriveMedium { path: path.to_owned(), id, rotates })
+}
+
+/// Names the setting while the server only guesses that drives rotate.
+pub(crate) fn judge_reads(drives: &[DriveMedium], kind: DriveKind) -> Option<DoctorFinding> {
+    let rotating = drives.iter().filter(|drive| drive.rotates).count();
+    let drives = counted(rotating, "drive rotates", "drives rotate");
+    let fact = format!(
+        "{drives} according to the kernel, and each such drive gets at most four reads at a time"
+    );
+    let advice = "most virtual disks report that: set --drive-kind to ssd or hdd";
+    (kind == DriveKind::Auto && rotating > 0).then(|| Disks.note(fact, advice))
 }
 
 /// `replicas` is `None` unless a server answers: a former replica's directory looks like a current one.
@@ -65,7 +81,7 @@ pub(crate) fn judge(
         None if rotating.is_empty() => return None,
         None => {
             let drives = counted(rotating.len(), "drive is", "drives are");
-            format!("{drives} on rotating disks according to the kernel, which slows commits")
+            format!("{drives} on rotating disks, which slows commits")
         }
         Some(replicas) => {
             let slow = rotating.iter().copied().filter(has_replica).count();
@@ -73,7 +89,7 @@ pub(crate) fn judge(
                 return None;
             }
             let slow = counted(slow, "metadata replica is", "metadata replicas are");
-            let fact = format!("{slow} on rotating disks according to the kernel");
+            let fact = format!("{slow} on rotating disks");
             if replicas.are_commits_fast && solid.iter().any(has_replica) {
                 return Some(Disks.ok(format!("{fact}, and commits do not wait for those disks")));
             }
@@ -134,6 +150,15 @@ mod tests {
             let finding = judge(&drives(1..=last), replicas.as_ref());
             finding.expect("a finding").assert_is(level, words);
         }
+    }
+
+    #[test]
+    fn a_guess_that_limits_reads_names_its_setting() {
+        let guessed = judge_reads(&drives(3..=5), DriveKind::Auto).expect("a finding");
+        guessed.assert_is(Level::Note, "2 drives rotate");
+        guessed.assert_is(Level::Note, "--drive-kind");
+        assert_eq!(judge_reads(&drives(3..=5), DriveKind::Hdd), None);
+        assert_eq!(judge_reads(&drives(5..=6), DriveKind::Auto), None);
     }
 
     #[test]

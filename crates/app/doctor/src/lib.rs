@@ -17,6 +17,7 @@ mod peers;
 mod ports;
 mod private_files;
 mod probe;
+mod processor;
 mod report;
 mod running_setup;
 mod server;
@@ -148,12 +149,15 @@ async fn examine_machine(
     let (keyring, refusal, media) = tokio::join!(
         keyring::gather(setup, &drives, limit),
         metadata::refusal(setup, &server, reach.is_some(), limit),
-        hard_disks::gather(&drives, limit),
+        hard_disks::gather(&drives, setup.stores.drive_kind, limit),
     );
     let is_dev = matches!(setup.mode, Mode::Dev { .. });
     let mut findings = server::judge(&server);
     findings.extend(single_store::examine(&setup.meta, &server, limit).await);
     findings.extend(directories::judge(&directories, is_dev, &setup.stores));
+    if !is_dev {
+        findings.extend(hard_disks::judge_reads(&media, setup.stores.drive_kind));
+    }
     if !is_dev && !setup.has_outside_metadata {
         findings.extend(hard_disks::judge(&media, server.replicas()));
     }
@@ -163,6 +167,7 @@ async fn examine_machine(
     findings.extend(refusal);
     findings.push(clock::judge(&clock, !peers.is_empty()));
     findings.extend(limits.iter().flat_map(|facts| limits::judge(facts, setup.budget_bytes)));
+    findings.extend(processor::judge(net::has_aes_instructions()));
     findings.extend(ports.iter().map(ports::judge));
     findings.extend(node.certificate.and_then(|own| peers::judge_certificate(own, clock.now)));
     findings.extend(node.damage);

@@ -38,6 +38,8 @@ pub enum FindingTopic {
     Limits,
     /// The memory limit.
     Memory,
+    /// The processor's instructions.
+    Processor,
     /// The clock.
     Clock,
     /// The addresses to listen at.

@@ -71,6 +71,9 @@ impl MachineSetup {
             self.stores.high_watermark = server.high_watermark;
             self.stores.min_free_bytes = server.min_free_bytes;
         }
+        if is_open("drive-kind") {
+            self.stores.drive_kind = server.drive_kind;
+        }
         self.has_outside_metadata |= server.has_outside_metadata;
         self.ports.retain(|port| !is_open(port.flag.trim_start_matches('-')));
         let bound = server.listeners.iter().filter(|listener| is_open(&listener.setting));

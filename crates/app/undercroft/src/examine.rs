@@ -114,7 +114,7 @@ fn setup(
         files,
         mode: config.mode,
         meta: config.meta,
-        stores: config.keep_free.options(),
+        stores: config.stores.clone(),
         budget_bytes: config.memory.total_bytes(),
         ports: ports.into_iter().flatten().collect(),
         reach: config.reach,

@@ -33,6 +33,7 @@ pub(super) const SETTINGS: &[(&str, &[&str])] = &[
         &[
             "data",
             "keep-free",
+            "drive-kind",
             "scrub",
             "repair",
             "background-share",

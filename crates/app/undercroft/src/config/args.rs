@@ -10,7 +10,7 @@ use commands::places::DEV_DIR;
 use host::node::IntroducedPeer;
 use net::NodeAddress;
 use settings::listen_address;
-use shards::StoreOptions;
+use shards::{DriveKind, StoreOptions};
 use tenancy::Secret;
 use types::units::ByteSize;
 
@@ -311,6 +311,11 @@ pub(crate) struct ServerArgs {
         value_parser = KeepFree::parse
     )]
     pub(crate) keep_free: KeepFree,
+    /// Kind of this machine's disks: auto, hdd or ssd.
+    ///
+    /// A hard disk gets at most four reads at a time. `auto` asks the kernel, which takes most virtual disks for hard disks.
+    #[arg(long, value_name = "KIND", env = "UNDERCROFT_DRIVE_KIND", default_value = "auto")]
+    pub(crate) drive_kind: DriveKind,
     /// Memory budget for caches, buffers and connections, at least 256MB.
     ///
     /// If you set it, metadata caches get up to 45 % of it; otherwise a tenth, on a large machine. [default: the
@@ -377,6 +382,12 @@ pub(crate) enum KeepFree {
     Percent(f64),
     /// Bytes.
     Bytes(u64),
+}
+
+impl ServerArgs {
+    pub(crate) fn store_options(&self) -> StoreOptions {
+        StoreOptions { drive_kind: self.drive_kind, ..self.keep_free.options() }
+    }
 }
 
 impl KeepFree {

@@ -25,6 +25,7 @@ use membership::nodes::Role;
 use membership::secret::JoinSecret;
 use net::NodeAddress;
 use runtime::disk::RealDisk;
+use shards::StoreOptions;
 use tables::throughput::ProvisionedCapacity;
 use tenancy::Secret;
 use types::BucketName;
@@ -35,7 +36,6 @@ pub(crate) use commands::machine::{Machine, OfCluster};
 
 use crate::kms::KmsArgs;
 use crate::tls::TlsArgs;
-use args::KeepFree;
 
 /// Our images name their volume in this variable.
 const IMAGE_VOLUME: &str = "UNDERCROFT_IMAGE_VOLUME";
@@ -162,8 +162,8 @@ pub(crate) struct ServerConfig {
     pub(crate) repair_after: Duration,
     /// See [`ServerArgs::background_share`]; 0.01 to 1.
     pub(crate) background_share: f64,
-    /// See [`ServerArgs::keep_free`].
-    pub(crate) keep_free: KeepFree,
+    /// See [`ServerArgs::keep_free`] and [`ServerArgs::drive_kind`].
+    pub(crate) stores: StoreOptions,
     /// See [`ServerArgs::memory`].
     pub(crate) memory: MemoryBudget,
     /// See [`ServerArgs::object_cache`].
@@ -313,7 +313,8 @@ impl ServerConfig {
         let (url, keyring) = (url.transpose()?, keyring_at(&mode, &meta));
         let limits = MachineLimits::read(&RealDisk);
         let memory = MemoryBudget::new(server.memory.map(|size| size.0), &limits)?;
-        let backups = server.backups.plan(&server.keep_free.options())?;
+        let stores = server.store_options();
+        let backups = server.backups.plan(&stores)?;
         let serves_drives = matches!(&mode, Mode::Serve { data, .. } if !data.is_empty());
         Ok(Self {
             mode,
@@ -378,7 +379,7 @@ impl ServerConfig {
             scrub_pass: server.scrub_pass,
             repair_after: server.repair_after,
             background_share: server.background_share,
-            keep_free: server.keep_free,
+            stores,
             memory,
             object_cache: server.object_cache.map(|size| size.0),
             slow_request: server.traces.slow_request,

@@ -29,7 +29,7 @@ pub(super) fn describe(
     let certificates = config.tls.files()?.into_iter().map(|files| {
         anyhow::Ok(CertificateFiles { chain: absolute(&files.chain)?, key: absolute(&files.key)? })
     });
-    let stores = config.keep_free.options();
+    let stores = &config.stores;
     Ok(MachineDescription {
         dev_dir: dev_dir.map(absolute).transpose()?,
         meta: absolute(&config.meta)?,
@@ -42,6 +42,7 @@ pub(super) fn describe(
         budget_bytes: config.memory.total_bytes(),
         high_watermark: stores.high_watermark,
         min_free_bytes: stores.min_free_bytes,
+        drive_kind: stores.drive_kind,
         has_outside_metadata: config.wishes.url.is_some(),
     })
 }

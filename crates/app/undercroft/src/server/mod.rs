@@ -215,7 +215,7 @@ async fn open_unlocked(
 }
 
 fn store_options(config: &ServerConfig) -> StoreOptions {
-    let usual = process::fit_stores(config.keep_free.options(), &config.mode);
+    let usual = process::fit_stores(config.stores.clone(), &config.mode);
     match config.wishes.has_small_limits {
         true => StoreOptions { segment_bytes: 256 << 10, open_files: 8, ..usual },
         false => usual,

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
+use shards::DriveKind;
 
 use crate::handles::Control;
 use crate::operation::{Operation, Progress};
@@ -44,6 +45,8 @@ pub struct MachineDescription {
     pub high_watermark: f64,
     /// The bytes that stay free on each drive.
     pub min_free_bytes: u64,
+    /// The setting `drive-kind`.
+    pub drive_kind: DriveKind,
     /// Whether the settings name a database for the metadata.
     pub has_outside_metadata: bool,
 }
