@@ -281,6 +281,14 @@ impl Server {
         proc_status_kib(self.pid(), "VmHWM:").expect("the server is running") / 1024
     }
 
+    /// Its resident memory without mapped files, in MiB.
+    ///
+    /// # Panics
+    /// When the process is gone.
+    pub fn anonymous_memory_mib(&self) -> u64 {
+        proc_status_kib(self.pid(), "RssAnon:").expect("the server is running") / 1024
+    }
+
     /// What it has written, newest lines last.
     pub fn log(&self) -> String {
         let lines = self.log.lock().unwrap_or_else(std::sync::PoisonError::into_inner);

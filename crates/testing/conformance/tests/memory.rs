@@ -1,6 +1,6 @@
 //! The memory budget: the server reports it, stays within it, and refuses one that is too small.
 
-use conformance::{Launch, ROOT, Scratch, get, metric, undercroft};
+use conformance::{Launch, Machine, Place, ROOT, Scratch, get, metric, undercroft};
 
 const BUDGET_MIB: u64 = 384;
 
@@ -25,6 +25,18 @@ fn five_replicas_stay_within_the_budget() {
     println!("peak: {peak} MiB");
     assert!(peak < BUDGET_MIB, "the server took {peak} MiB");
     server.stop();
+}
+
+/// No budget has a share for the Raft library's own tables, which once took 25 MiB.
+#[test]
+fn an_empty_raft_replica_takes_little_memory() {
+    let scratch = Scratch::new();
+    let alone = Launch::one_drive(&scratch).start().expect("it starts");
+    let machine = Machine::first(Place::Here);
+    let with_raft = machine.start();
+    machine.await_settled(1, 1);
+    let [alone, with_raft] = [&alone, &with_raft].map(|server| server.anonymous_memory_mib());
+    assert!(with_raft <= alone + 16, "{alone} MiB without Raft, and {with_raft} MiB with it");
 }
 
 #[test]
