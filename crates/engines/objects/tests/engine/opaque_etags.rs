@@ -104,7 +104,8 @@ async fn a_repeated_part_keeps_its_etag_and_the_object_trusts_the_checksums_of_i
     let checksum = Some((CRC, ChecksumKind::FullObject));
     let upload =
         world.begin_with("k", NewUpload { options, checksum, ..NewUpload::default() }).await;
-    let (first, last) = (bytes(PART, 1), bytes(SMALL, 2));
+    let first = bytes(PART, 1);
+    let last = bytes(SMALL, 2);
     let etag = part(world, upload, 1, &first).await;
     assert_ne!(etag, md5_of(&first));
     assert_ne!(part(world, upload, 1, &bytes(PART, 3)).await, etag);
