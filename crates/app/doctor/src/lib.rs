@@ -167,7 +167,7 @@ async fn examine_machine(
     findings.extend(refusal);
     findings.push(clock::judge(&clock, !peers.is_empty()));
     findings.extend(limits.iter().flat_map(|facts| limits::judge(facts, setup.budget_bytes)));
-    findings.extend(processor::judge(net::has_aes_instructions()));
+    findings.extend(processor::judge(runtime::processor::has_aes_instructions()));
     findings.extend(ports.iter().map(ports::judge));
     findings.extend(node.certificate.and_then(|own| peers::judge_certificate(own, clock.now)));
     findings.extend(node.damage);

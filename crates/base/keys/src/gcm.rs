@@ -1,10 +1,10 @@
 //! AES-256-GCM from the library that is faster on this processor. Both give the same bytes.
 //!
-//! AWS-LC uses the vector AES instructions only together with AVX-512. `ring` also uses them with AVX2, and takes half the time on
-//! such processors (AMD Zen 3, Intel's desktop processors since Alder Lake), although it cannot work between two buffers.
+//! Where `ring` is faster, it stays so although it cannot work between two buffers.
 
 use ::ring::aead as ring;
 use aws_lc_rs::aead as aws_lc;
+use runtime::processor::has_vaes_without_avx512;
 
 use crate::OpenError;
 use crate::part::{NONCE_BYTES, SECRET_BYTES};
@@ -106,18 +106,6 @@ fn for_ring((nonce, associated): GcmInputs<'_>) -> (ring::Nonce, ring::Aad<&[u8]
 
 fn verdict(is_authentic: bool) -> Result<(), OpenError> {
     is_authentic.then_some(()).ok_or(OpenError::Damaged)
-}
-
-#[cfg(target_arch = "x86_64")]
-fn has_vaes_without_avx512() -> bool {
-    is_x86_feature_detected!("vaes")
-        && is_x86_feature_detected!("vpclmulqdq")
-        && !is_x86_feature_detected!("avx512vl")
-}
-
-#[cfg(not(target_arch = "x86_64"))]
-fn has_vaes_without_avx512() -> bool {
-    false
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ pub mod disk;
 mod entropy;
 mod fair;
 mod panics;
+pub mod processor;
 mod proven;
 mod thread;
 mod throttle;

@@ -12,6 +12,7 @@ mod address;
 mod authority;
 mod bundle;
 mod carrier;
+mod ciphers;
 pub mod conformance;
 mod direct;
 mod door;
@@ -71,7 +72,7 @@ pub use shards::{
     Compacted, CopyEvidence, DriveState, DriveStatus, Frame, FramePool, FrameRun, Presence,
     ReadSource, ScrubBudget, ScrubSlice, Scrubbed, ShardError, ShardHeader, ShardId, frame,
 };
-pub use tls::{Tls, has_aes_instructions};
+pub use tls::Tls;
 
 /// The way to `service` of `node`, which must prove to be that one, on connections of its own. Nothing is connected before
 /// the first call.

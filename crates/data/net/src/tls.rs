@@ -16,10 +16,7 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::client::{
     ResolvesClientCert, Resumption, verify_server_cert_signed_by_trust_anchor, verify_server_name,
 };
-use rustls::crypto::aws_lc_rs::cipher_suite::{
-    TLS13_AES_128_GCM_SHA256, TLS13_CHACHA20_POLY1305_SHA256,
-};
-use rustls::crypto::{CryptoProvider, aws_lc_rs, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert};
@@ -33,6 +30,7 @@ use rustls::{
 use tokio::sync::{Semaphore, watch};
 use types::NodeId;
 
+use crate::ciphers::FastCipher;
 use crate::fingerprint::Fingerprint;
 use crate::identity::{Identity, IdentityError, Validity, node_of, unusable};
 use crate::roster::{Members, PeerCertificate, Roster};
@@ -69,7 +67,7 @@ impl Tls {
         clock: Arc<dyn Clock>,
     ) -> Result<Self, IdentityError> {
         let own = Arc::new(Own(RwLock::new(Arc::new(identity.certified_key()?))));
-        let provider = provider(cipher);
+        let provider = cipher.provider();
         let roster = Roster::new(clock.clone(), identity.validity(), identity.authority()?);
         let roster = Arc::new(roster);
         let time = Arc::new(ByClock(clock));
@@ -146,48 +144,13 @@ pub(crate) fn joiner(
     authority: Option<Fingerprint>,
     clock: Arc<dyn Clock>,
 ) -> Result<ClientConfig, IdentityError> {
-    let provider = provider(FastCipher::here());
+    let provider = FastCipher::here().provider();
     let builder = client(&provider, Arc::new(ByClock(clock)))?;
     let verifier = Arc::new(AnyNode { authority, provider });
     let mut config =
         builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth();
     config.resumption = Resumption::disabled();
     Ok(config)
-}
-
-/// Whether this processor computes AES-GCM in hardware. Without that, ChaCha20 is several times as fast.
-pub fn has_aes_instructions() -> bool {
-    cfg_select! {
-        target_arch = "x86_64" => {
-            is_x86_feature_detected!("aes") && is_x86_feature_detected!("pclmulqdq")
-        }
-        // This feature includes the carry-less multiplication.
-        target_arch = "aarch64" => std::arch::is_aarch64_feature_detected!("aes"),
-        _ => false,
-    }
-}
-
-/// The cipher that is faster on a processor.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum FastCipher {
-    Aes,
-    ChaCha20,
-}
-
-impl FastCipher {
-    fn here() -> Self {
-        if has_aes_instructions() { Self::Aes } else { Self::ChaCha20 }
-    }
-}
-
-/// Offers ChaCha20 and AES-128, which takes 10 rounds instead of AES-256's 14 and is as strong as the certificates' P-256.
-/// Passed by hand: a default for the whole process would be global state.
-fn provider(first: FastCipher) -> Arc<CryptoProvider> {
-    let mut cipher_suites = vec![TLS13_AES_128_GCM_SHA256, TLS13_CHACHA20_POLY1305_SHA256];
-    if first == FastCipher::ChaCha20 {
-        cipher_suites.reverse();
-    }
-    Arc::new(CryptoProvider { cipher_suites, ..aws_lc_rs::default_provider() })
 }
 
 fn client(
@@ -415,7 +378,7 @@ mod tests {
 
     #[tokio::test]
     async fn chacha20_is_chosen_when_either_side_lacks_aes_instructions() {
-        use FastCipher::{Aes, ChaCha20};
+        use FastCipher::{Aes, AesOfRing, ChaCha20};
         let clock = Arc::new(SimClock::default());
         let authority = Authority::create("c1").unwrap();
         let node = NodeId::new(1);
@@ -423,6 +386,9 @@ mod tests {
         let tls = |cipher| Tls::preferring(cipher, &identity, clock.clone()).unwrap();
         for (caller, server, expected) in [
             (Aes, Aes, CipherSuite::TLS13_AES_128_GCM_SHA256),
+            (Aes, AesOfRing, CipherSuite::TLS13_AES_128_GCM_SHA256),
+            (AesOfRing, Aes, CipherSuite::TLS13_AES_128_GCM_SHA256),
+            (AesOfRing, ChaCha20, CipherSuite::TLS13_CHACHA20_POLY1305_SHA256),
             (Aes, ChaCha20, CipherSuite::TLS13_CHACHA20_POLY1305_SHA256),
             (ChaCha20, Aes, CipherSuite::TLS13_CHACHA20_POLY1305_SHA256),
         ] {
