@@ -297,17 +297,8 @@ impl<'a> Writers<'a> {
                     }
                 }
                 () = &mut limit => {
-                    let further = if done >= quorum {
-                        self.allowance.extend(&mut behind)
-                    } else if behind.are_worth_another_wait() {
-                        Some(QUORUM_MAX)
-                    } else if self.may_go_on(done, step) {
-                        None
-                    } else {
-                        let rest = (began + STEP_MAX).saturating_sub(clock.monotonic());
-                        (!rest.is_zero()).then_some(rest)
-                    };
-                    match further {
+                    let waited = clock.monotonic().saturating_sub(began);
+                    match self.further_wait(step, done, &mut behind, waited) {
                         Some(wait) => limit = clock.sleep(wait),
                         None => timed_out = true,
                     }
@@ -315,16 +306,39 @@ impl<'a> Writers<'a> {
             }
         }
         drop(running);
+        self.abandon(&behind, timed_out.then(|| clock.monotonic().saturating_sub(began)));
+        if self.may_go_on(done, step) { Ok(()) } else { Err(self.shortage()) }
+    }
+
+    /// How much longer a step that `done` shards have taken waits for the others, when a wait has ended.
+    fn further_wait(
+        &mut self,
+        step: Step<'_>,
+        done: usize,
+        behind: &mut Laggards,
+        waited: Duration,
+    ) -> Option<Duration> {
+        if done >= self.geometry().write_quorum() {
+            self.allowance.extend(behind)
+        } else if behind.are_worth_another_wait() {
+            Some(QUORUM_MAX)
+        } else if self.may_go_on(done, step) {
+            None
+        } else {
+            STEP_MAX.checked_sub(waited).filter(|rest| !rest.is_zero())
+        }
+    }
+
+    /// Counts the shards that have not finished a step as lost. Their drives are to blame only after a timeout: a step
+    /// also ends when too few shards are left anyway.
+    fn abandon(&mut self, behind: &Laggards, timed_out_after: Option<Duration>) {
         for (id, drive) in behind.shards() {
-            // Those that nobody waits for, because there are too few anyway, have done nothing wrong.
-            if timed_out {
-                let ago = clock.monotonic().saturating_sub(began);
-                self.store.drives.left_behind(drive, ago);
+            if let Some(waited) = timed_out_after {
+                self.store.drives.left_behind(drive, waited);
                 self.note_loss(id, drive, &ShardError::Away(drive));
             }
             self.shards.push(Shard { id, drive, state: State::Lost(ShardError::Away(drive)) });
         }
-        if self.may_go_on(done, step) { Ok(()) } else { Err(self.shortage()) }
     }
 
     /// Whether the write goes on when so many shards take a step.

@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use kv::KvError;
 use parking_lot::Mutex;
 
 use crate::engine::Engine;
@@ -28,6 +29,16 @@ impl SeenFormat {
     }
 }
 
+/// Calls `read` only until it has found the format once.
+async fn seen_or_read<Read: Future<Output = Result<bool, KvError>>>(
+    seen: &AtomicBool,
+    read: impl FnOnce() -> Read,
+) -> Result<bool, KvError> {
+    let is_reached = seen.load(Ordering::Relaxed) || read().await?;
+    seen.fetch_or(is_reached, Ordering::Relaxed);
+    Ok(is_reached)
+}
+
 impl Engine {
     /// Refuses `feature` unless the cluster uses format 2.
     ///
@@ -45,19 +56,14 @@ impl Engine {
     /// [`Failure::NeedsFormat3`], or the store's error.
     #[runtime::boxed]
     pub async fn require_format_3(&self, feature: &'static str) -> Result<(), Failure> {
-        let seen = &self.inner.format.is_3;
-        let is_3 =
-            seen.load(Ordering::Relaxed) || tenancy::formats::is_format_3(&*self.inner.kv).await?;
-        seen.fetch_or(is_3, Ordering::Relaxed);
+        let read = || tenancy::formats::is_format_3(&*self.inner.kv);
+        let is_3 = seen_or_read(&self.inner.format.is_3, read).await?;
         if is_3 { Ok(()) } else { Err(Failure::NeedsFormat3(feature)) }
     }
 
     pub(crate) async fn has_format_5(&self) -> Result<bool, Failure> {
-        let seen = &self.inner.format.is_5;
-        let is_5 =
-            seen.load(Ordering::Relaxed) || tenancy::formats::is_format_5(&*self.inner.kv).await?;
-        seen.fetch_or(is_5, Ordering::Relaxed);
-        Ok(is_5)
+        let read = || tenancy::formats::is_format_5(&*self.inner.kv);
+        Ok(seen_or_read(&self.inner.format.is_5, read).await?)
     }
 
     /// Whether the cluster uses format 2. A "no" may be two seconds old.

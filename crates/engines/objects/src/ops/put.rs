@@ -24,7 +24,8 @@ use crate::metadata::ledger::{Ledger, degraded};
 use crate::metadata::proof::{self, FirstRead, WriteProof};
 use crate::metadata::versions::{Displaced, KeyState};
 use crate::model::{
-    ObjectHeaders, PutRequest, StoredChecksum, Tags, WriteConditions, WriteOptions, WriteResult,
+    BodyStream, DeclaredDigests, ObjectHeaders, PutRequest, StoredChecksum, Tags, WriteConditions,
+    WriteOptions, WriteResult,
 };
 use crate::ops::acl;
 use crate::ops::estimated::ESTIMATE_ERROR_MAX_BYTES;
@@ -54,6 +55,25 @@ enum BodyState {
     Estimated,
     /// Its copies may be written already.
     Begun(Box<HeadStart>),
+}
+
+/// The body of a PUT.
+struct IncomingBody {
+    state: BodyState,
+    len: u64,
+    stream: BodyStream,
+    digests: DeclaredDigests,
+    is_replica: bool,
+}
+
+impl BodyState {
+    /// How far the request's length may be from the true one.
+    fn len_error_bytes(&self) -> u64 {
+        match self {
+            Self::Estimated => ESTIMATE_ERROR_MAX_BYTES,
+            Self::Unread | Self::Begun(_) => 0,
+        }
+    }
 }
 
 impl PutTerms<'_> {
@@ -138,40 +158,14 @@ impl Engine {
             key,
             floor: FirstRead::new(floor),
         };
-        let key = terms.key.as_ref();
-        if len > limits::WHOLE_COPY_MAX_BYTES as u64 {
-            // The commit decides; this spares the client from sending what cannot be stored.
-            if !terms.are_plain() || (!has_digest && len > limits::PART_MIN_BYTES) {
-                self.read_for_put(place, &terms).await?;
-            }
-            self.probe_seal(bucket, &terms.encryption, key).await?;
-        }
-        let is_estimated = matches!(state, BodyState::Estimated);
-        let error = if is_estimated { ESTIMATE_ERROR_MAX_BYTES } else { 0 };
+        self.refuse_early(place, len, &terms).await?;
         if !waives_quota {
-            self.admit_object(&target, len.saturating_sub(error)).await?;
+            self.admit_object(&target, len.saturating_sub(state.len_error_bytes())).await?;
         }
-        let to = BodyTarget { home: place.home, asked, key };
-        let copy_target = CopyTarget { home: place.home, asked, is_sealed: key.is_some() };
-        let written = match state {
-            BodyState::Begun(head_start) => head_start.take(copy_target, len),
-            BodyState::Unread | BodyState::Estimated => None,
-        };
-        let may_skip_md5 = opaque_etag::is_md5_optional(len, &digests)
-            && digests.checksum.is_some()
-            && replica.is_none();
-        let taken = if let Some(WrittenCopies { key, blob }) = written {
-            terms.key = key;
-            take_written(blob, len, body, digests).await?
-        } else if is_estimated {
-            let (taken, new_key) = Box::pin(self.take_estimated(to, len, body, digests)).await?;
-            terms.key = new_key.or(terms.key);
-            taken
-        } else if may_skip_md5 && self.put_skips_md5(bucket, &terms.encryption).await? {
-            self.take_without_md5(to, len, body, digests, None).await?
-        } else {
-            self.take_body(to, len, body, digests, None).await?
-        };
+        let copy_target = CopyTarget { home: place.home, asked, is_sealed: terms.key.is_some() };
+        let body =
+            IncomingBody { state, len, stream: body, digests, is_replica: replica.is_some() };
+        let taken = self.take_incoming(body, copy_target, &mut terms).await?;
         let object = Object {
             tags: tags.unwrap_or_default(),
             acl,
@@ -187,6 +181,55 @@ impl Engine {
             self.inner.writer_runs.extend(writer, &bucket.name, len, copy_target);
         }
         Ok(result)
+    }
+
+    /// Spares the client from sending a large body that cannot be stored. The commit still decides.
+    async fn refuse_early(
+        &self,
+        place: Place<'_>,
+        len: u64,
+        terms: &PutTerms<'_>,
+    ) -> Result<(), PutError> {
+        if len <= limits::WHOLE_COPY_MAX_BYTES as u64 {
+            return Ok(());
+        }
+        if !terms.are_plain() || (!terms.has_digest && len > limits::PART_MIN_BYTES) {
+            self.read_for_put(place, terms).await?;
+        }
+        self.probe_seal(terms.bucket, &terms.encryption, terms.key.as_ref()).await?;
+        Ok(())
+    }
+
+    /// Stores and verifies `body`. Afterwards `terms` has the key under which it is sealed, which may be another one.
+    async fn take_incoming(
+        &self,
+        body: IncomingBody,
+        target: CopyTarget,
+        terms: &mut PutTerms<'_>,
+    ) -> Result<Taken, PutError> {
+        let IncomingBody { state, len, stream, digests, is_replica } = body;
+        let to = BodyTarget { home: target.home, asked: target.asked, key: terms.key.as_ref() };
+        match state {
+            BodyState::Unread => {}
+            BodyState::Estimated => {
+                let (taken, key) = Box::pin(self.take_estimated(to, len, stream, digests)).await?;
+                terms.key = key.or(terms.key.take());
+                return Ok(taken);
+            }
+            BodyState::Begun(head_start) => {
+                if let Some(WrittenCopies { key, blob }) = head_start.take(target, len) {
+                    terms.key = key;
+                    return Ok(take_written(blob, len, stream, digests).await?);
+                }
+            }
+        }
+        let may_skip_md5 = opaque_etag::is_md5_optional(len, &digests)
+            && digests.checksum.is_some()
+            && !is_replica;
+        if may_skip_md5 && self.put_skips_md5(terms.bucket, &terms.encryption).await? {
+            return Ok(self.take_without_md5(to, len, stream, digests, None).await?);
+        }
+        Ok(self.take_body(to, len, stream, digests, None).await?)
     }
 
     /// Refuses options that the cluster cannot store yet, and drops an ACL that needs no place in the record.
