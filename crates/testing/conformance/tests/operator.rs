@@ -91,6 +91,12 @@ fn a_cluster_of_format_4_rolls_back_and_is_finalized() {
 }
 
 #[test]
+fn a_cluster_of_format_4_does_the_same_over_quic() {
+    soak::needs!(Python);
+    play_steps("1,1,1+quic+former+format4", "upgrade");
+}
+
+#[test]
 fn tokens_queues_and_copies_outlast_an_upgrade_and_its_rollback() {
     soak::needs!(Python);
     conformance::run_model("suites.operate.mixed_requests", &[]);

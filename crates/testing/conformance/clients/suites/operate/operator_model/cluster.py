@@ -17,7 +17,7 @@ MACHINES_MAX, DRIVES_MAX = 5, 6
 
 @dataclass
 class Shape:
-    """The drives of each machine, and some of the options `meta`, `keyring`, `url`, `zones`, `former` and `format4`."""
+    """The drives of each machine, and some of the options `meta`, `keyring`, `url`, `zones`, `quic`, `former` and `format4`."""
 
     drives: list[int]
     options: set[str]

@@ -40,6 +40,8 @@ class Machine:
         self.meta = home / "meta" if "meta" in options else None
         self.keyring = home / "keyring.json" if "keyring" in options else None
         self.url = free_url() if "url" in options else None
+        if self.url and "quic" in options:
+            self.url = self.url.replace("grpc", "quic")
         self.s3_address = f"{ADDRESS}:0"
         self.is_former = "former" in options
         self.former_format = 4 if "format4" in options else 2
