@@ -89,6 +89,9 @@ pub(crate) fn not_found() -> ApiError {
 /// Objects and lists in each other that are read of a body. Each of the 32 levels that a value may have takes two, and some lie around it.
 const LEVELS_MAX: usize = 100;
 
+/// Room for a reply without its written items.
+const REPLY_USUAL_BYTES: usize = 512;
+
 /// Refuses a list, which the parser would take for the members of a request in their order.
 pub(crate) fn require_object(body: &[u8]) -> ApiResult<()> {
     if body.trim_ascii_start().first() != Some(&b'{') {
@@ -147,7 +150,15 @@ pub(crate) fn written(items: impl IntoIterator<Item = Text>) -> ApiResult<Vec<Bo
 
 /// The body of a reply.
 pub(crate) fn write(reply: &impl Serialize) -> ApiResult<Vec<u8>> {
-    serde_json::to_vec(reply).map_err(|error| ApiError::new(Code::Internal, error))
+    write_with_items(reply, 0)
+}
+
+/// The same for a reply that has `item_bytes` of written items. Its buffer then need not grow.
+pub(crate) fn write_with_items(reply: &impl Serialize, item_bytes: usize) -> ApiResult<Vec<u8>> {
+    let mut body = Vec::with_capacity(item_bytes + REPLY_USUAL_BYTES);
+    serde_json::to_writer(&mut body, reply)
+        .map_err(|error| ApiError::new(Code::Internal, error))?;
+    Ok(body)
 }
 
 #[cfg(test)]

@@ -236,11 +236,12 @@ impl FromStr for Number {
 impl fmt::Display for Number {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let sign = if self.is_negative { "-" } else { "" };
-        let (digits, exponent) = ({ self.digits }.to_string(), self.exponent);
-        let places = usize::from(exponent.unsigned_abs());
-        if exponent >= 0 {
+        let digits = self.digits;
+        let places = usize::from(self.exponent.unsigned_abs());
+        if self.exponent >= 0 {
             return write!(f, "{sign}{digits}{:0<places$}", "");
         }
+        let digits = digits.to_string();
         match digits.len().checked_sub(places) {
             None | Some(0) => write!(f, "{sign}0.{digits:0>places$}"),
             Some(whole) => {

@@ -9,7 +9,7 @@ use tables::engine::{Attributes, Found, Selection};
 use tables::expression::{ExpressionKind, Placeholders, Projection};
 use tables::value::Item;
 
-use crate::call::{Call, write, written};
+use crate::call::{Call, write_with_items, written};
 use crate::error::{ApiError, ApiResult};
 use crate::names::NamedTable;
 use crate::parameters::{
@@ -234,12 +234,14 @@ impl Checked {
     pub(super) fn reply(&self, found: Found<Told>) -> ApiResult<Vec<u8>> {
         let count = found.items.len();
         let items = written(found.items.into_iter().flatten())?;
-        write(&Reply {
+        let item_bytes = items.iter().map(|item| item.get().len() + ",".len()).sum();
+        let reply = Reply {
             items: (!self.is_count()).then_some(items),
             count,
             scanned_count: found.looked_at,
             last_evaluated_key: found.last.as_ref().map(Shown),
             consumed_capacity: self.detail.tell(self.table.as_str(), || found.taken.clone()),
-        })
+        };
+        write_with_items(&reply, item_bytes)
     }
 }

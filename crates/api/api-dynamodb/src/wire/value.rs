@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use serde::de::{Deserialize, Deserializer, Error as _, IgnoredAny, MapAccess, Visitor};
 use serde::ser::{Serialize, SerializeMap, Serializer};
-use serde_json::value::{RawValue, to_raw_value};
+use serde_json::value::RawValue;
 use tables::value::{DEPTH_MAX, Item, Value, ValueError};
 use tables::{Number, NumberError};
 
@@ -318,8 +318,11 @@ impl<'de> Visitor<'de> for RawVisitor {
 pub(crate) type Text = serde_json::Result<Box<RawValue>>;
 
 /// The text of an item.
+#[allow(unsafe_code, reason = "`to_raw_value` parses its own output, a tenth of a Query's time")]
 pub(crate) fn text(item: &Item) -> Text {
-    to_raw_value(&Shown(item))
+    let json = serde_json::to_string(&Shown(item))?;
+    // SAFETY: the serializer has written one JSON value, without white space around it.
+    Ok(unsafe { RawValue::from_string_unchecked(json) })
 }
 
 /// A value or an item, as replies have it.
@@ -331,7 +334,7 @@ impl Serialize for Shown<'_, Value> {
         map.serialize_key(self.0.kind().name())?;
         match self.0 {
             Value::String(text) => map.serialize_value(text)?,
-            Value::Number(number) => map.serialize_value(&number.to_string())?,
+            Value::Number(number) => map.serialize_value(&format_args!("{number}"))?,
             Value::Binary(bytes) => map.serialize_value(&STANDARD.encode(bytes))?,
             Value::Bool(is_true) => map.serialize_value(is_true)?,
             Value::Null => map.serialize_value(&true)?,
