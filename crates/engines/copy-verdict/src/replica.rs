@@ -1,6 +1,7 @@
 //! Judges a version at another server by that server's answers.
 
 use object_records::Etag;
+use object_records::name::NameRecord;
 use object_records::object::Object;
 use object_records::replica::ReplicaState;
 use object_records::version::{Version, VersionName};
@@ -57,6 +58,14 @@ impl ReplicaContent {
         }
         let is_same = self.matches_etag(object.etag)?;
         (is_same || !object.replication.has_foreign_etag).then_some(is_same)
+    }
+
+    /// The same for the version whose removal `record` notes.
+    pub fn matches_removed(&self, record: &NameRecord) -> Option<bool> {
+        // Release 0.3 notes no stamp, and that of a delete marker has no ETag.
+        let Some(etag) = record.stamp?.etag else { return Some(false) };
+        let is_same = self.matches_etag(etag)?;
+        (is_same || !record.has_foreign_etag).then_some(is_same)
     }
 
     /// The verdict on this copy of `object`.

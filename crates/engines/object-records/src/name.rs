@@ -47,6 +47,8 @@ pub struct NameRecord {
     pub removed_elsewhere_at: Option<UnixMillis>,
     /// Set when its bytes could not be read at its removal, so that a target may hold the last copy.
     pub was_unreadable: bool,
+    /// Set when the ETag of the stamp is not derived from the bytes. Release 0.4 never sets it.
+    pub has_foreign_etag: bool,
 }
 
 impl NameRecord {
@@ -143,6 +145,8 @@ struct Wire {
     removed_elsewhere_at_ms: Option<u64>,
     #[prost(bool, tag = "7")]
     was_unreadable: bool,
+    #[prost(bool, tag = "8")]
+    has_foreign_etag: bool,
 }
 
 impl Record for NameRecord {
@@ -157,6 +161,7 @@ impl Record for NameRecord {
             stamp: self.stamp.map(|stamp| stamp.to_string()),
             removed_elsewhere_at_ms: self.removed_elsewhere_at.map(|at| at.0),
             was_unreadable: self.was_unreadable,
+            has_foreign_etag: self.has_foreign_etag,
         };
         codec::seal(1, &wire)
     }
@@ -172,6 +177,7 @@ impl Record for NameRecord {
             stamp: codec::optional(Self::NAME, wire.stamp.as_deref(), VersionStamp::parse)?,
             removed_elsewhere_at: wire.removed_elsewhere_at_ms.map(UnixMillis),
             was_unreadable: wire.was_unreadable,
+            has_foreign_etag: wire.has_foreign_etag,
         })
     }
 }
@@ -192,15 +198,17 @@ mod tests {
             stamp: None,
             removed_elsewhere_at: None,
             was_unreadable: false,
+            has_foreign_etag: false,
         };
         let bytes = format!("010a140a10{:032x}10011210{:032x}18052001", 7, 9);
         golden(&record, &bytes);
         let dated = NameRecord {
             removed_elsewhere_at: Some(UnixMillis(4)),
             was_unreadable: true,
+            has_foreign_etag: true,
             ..record
         };
-        golden(&dated, &format!("{bytes}30043801"));
+        golden(&dated, &format!("{bytes}300438014001"));
         let key = key(Place { home: Home::of(BucketId::new(3)), key: "a" }, name);
         let expected = [&b"\x15\0\0\0\0\0\0\0\x03a\0\x01"[..], &[0; 15], &[7]].concat();
         assert_eq!(key.as_bytes()[key::HEAD_LEN - 1..], expected);
@@ -217,6 +225,7 @@ mod tests {
             stamp: Some(stamp),
             removed_elsewhere_at: None,
             was_unreadable: false,
+            has_foreign_etag: false,
         };
         golden(&record, &format!("010a0018052a22332f{}", "31".repeat(32)));
         let key = null_key(Place { home: Home::of(BucketId::new(3)), key: "a" }, stamp);

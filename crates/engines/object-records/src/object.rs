@@ -2,7 +2,7 @@
 //!
 //! Key: [`Kind::Current`], `bucket id (8), key (raw)`.
 
-use blobs::digest::{ChecksumAlgorithm, ChecksumKind, ChecksumValue};
+use blobs::digest::{ChecksumAlgorithm, ChecksumKind};
 use bytes::Bytes;
 use kv::{Key, KeyRange};
 use tenancy::policy::acl::Acl;
@@ -339,11 +339,6 @@ impl Object {
     /// The MD5 of all its bytes, if its ETag is that.
     pub fn md5(&self) -> Option<[u8; 16]> {
         (self.etag.parts == 0 && !self.replication.has_foreign_etag).then_some(self.etag.md5)
-    }
-
-    /// Whether the ETag of its part with this checksum is known to be the part's MD5. If not, the checksum verifies the part.
-    pub fn has_md5_of_part(&self, checksum: Option<&ChecksumValue>) -> bool {
-        !self.replication.has_foreign_etag || checksum.is_none()
     }
 
     fn from_wire(wire: Wire) -> Result<Self, Undecodable> {

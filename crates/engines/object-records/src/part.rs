@@ -17,7 +17,7 @@ use super::{BlobLocation, Etag, Kind, checksum, location};
 pub struct Part {
     /// Length in bytes.
     pub len: u64,
-    /// Its ETag, which is the MD5 of its bytes unless [`Object::has_md5_of_part`](super::object::Object::has_md5_of_part) denies it.
+    /// Its ETag, which is the MD5 of its bytes unless the upload has a checksum and is under SSE-C.
     pub md5: [u8; 16],
     /// When it was written.
     pub last_modified: UnixMillis,

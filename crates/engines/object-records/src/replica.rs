@@ -33,7 +33,7 @@ pub struct ReplicationFacts {
     pub tags_at: UnixMillis,
     /// The same for its legal hold.
     pub hold_at: UnixMillis,
-    /// Set when its ETag is not derived from its bytes: it comes from another site, or the MD5 was skipped under SSE-KMS or SSE-C.
+    /// Set when its ETag is not derived from its bytes: it comes from another site, or the MD5 was skipped under SSE-C.
     pub has_foreign_etag: bool,
     /// One bit for each destination that replication has given up.
     pub failed_slots: u8,

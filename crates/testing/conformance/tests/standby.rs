@@ -95,12 +95,6 @@ fn a_switchover_waits_until_the_bytes_of_lost_drives_are_back() {
 }
 
 #[test]
-fn objects_without_an_md5_reach_the_standby() {
-    soak::needs!(Python);
-    conformance::run_model("suites.standby.opaque_etags", &[]);
-}
-
-#[test]
 fn a_pair_upgrades_one_site_at_a_time_in_either_order() {
     soak::needs!(Python);
     conformance::run_model("suites.standby.upgrade", &[]);

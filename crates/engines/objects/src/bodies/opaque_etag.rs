@@ -1,73 +1,71 @@
-//! Spares a large body its MD5 where AWS's ETag is none either: under SSE-KMS and SSE-C.
+//! Spares a large body under SSE-C its MD5, if a checksum verifies the upload. Its ETag is then random, as on AWS.
 //!
-//! That needs a stored checksum, by which replication, the standby and a refill then verify the bytes. A client that sends
-//! `Content-MD5` still gets it as the ETag. The record says `has_foreign_etag`; release 0.4 would trust the ETags of its parts
-//! nevertheless, so this waits for format 5.
+//! No other site and no `mirror` gets such an object, and a copy that drops the customer's key is written again with its MD5.
+//! Objects under SSE-KMS keep theirs, unlike on AWS: a plain S3 target shows only an ETag when replication must tell whether a
+//! delete would destroy the last copy, and MinIO drops some checksums. Release 0.4 would share a random ETag with such a copy, so
+//! this waits for format 5.
 
-use blobs::digest::{ChecksumAlgorithm, ChecksumValue};
-use object_records::Home;
-use object_records::part::Part;
-use object_records::seal::EncryptionInfo;
+use object_records::object::{Body, Object};
+use object_records::seal::{EncryptionInfo, Seal};
 use object_records::upload::Upload;
-use tenancy::BucketRef;
-use types::{UploadId, limits};
+use types::limits;
 
 use crate::engine::Engine;
 use crate::error::Failure;
 use crate::model::DeclaredDigests;
 use crate::sealing::EncryptionRequest;
 
-/// Whether the request itself would allow it. The key and the checksum decide the rest.
-pub(crate) fn is_md5_optional(len: u64, declared: &DeclaredDigests) -> bool {
+fn has_customer_key(seal: Option<&Seal>) -> bool {
+    seal.is_some_and(|seal| seal.encryption == EncryptionInfo::Customer)
+}
+
+/// A client that sends `Content-MD5` still gets it as the ETag.
+fn is_md5_optional(len: u64, declared: &DeclaredDigests) -> bool {
     len > limits::WHOLE_COPY_MAX_BYTES as u64 && declared.md5.is_none()
 }
 
+/// Whether a copy of `source` under this `encryption` needs an MD5 that the source, or one of its parts, may lack.
+pub(crate) fn copy_needs_md5(source: &Object, encryption: &EncryptionRequest) -> bool {
+    let may_lack_md5 = match source.body {
+        Body::Parts(_) => source.checksum.is_some(),
+        _ => source.md5().is_none(),
+    };
+    may_lack_md5
+        && has_customer_key(source.seal.as_ref())
+        && !matches!(encryption, EncryptionRequest::Customer(_))
+}
+
 impl Engine {
-    /// Whether a client's PUT with a checksum gets a random ETag.
+    /// Whether a client's PUT gets a random ETag.
     pub(crate) async fn put_skips_md5(
         &self,
-        bucket: &BucketRef,
         encryption: &EncryptionRequest,
+        len: u64,
+        declared: &DeclaredDigests,
     ) -> Result<bool, Failure> {
-        let defaults = &self.inner.encryption;
-        let has_chosen_key = match encryption {
-            EncryptionRequest::Named(_) | EncryptionRequest::Customer(_) => true,
-            // Only a "yes" of the cache needs a read: the MD5 is never wrong.
-            EncryptionRequest::BucketDefault
-                if defaults.last(bucket.id).is_some_and(|default| default.uses_kms) =>
-            {
-                let state = self.read_bucket(Home::of(bucket.id)).await?;
-                defaults.get(self, &state).await?.is_some_and(|default| default.uses_kms)
-            }
-            EncryptionRequest::BucketDefault | EncryptionRequest::Managed => false,
-        };
-        Ok(has_chosen_key && self.has_format_5().await?)
-    }
-
-    /// Whether a part gets the ETag of [`of_part`].
-    pub(crate) async fn part_skips_md5(&self, upload: &Upload) -> Result<bool, Failure> {
-        let seal = upload.seal.as_ref();
-        Ok(upload.checksum.is_some()
-            && upload.replica.is_none()
-            && seal.is_some_and(|seal| seal.encryption != EncryptionInfo::Managed)
+        Ok(matches!(encryption, EncryptionRequest::Customer(_))
+            && declared.checksum.is_some()
+            && is_md5_optional(len, declared)
             && self.has_format_5().await?)
     }
-}
 
-/// The ETag of a part without an MD5. It is not random, so that a repeated request gets the same one, whichever attempt
-/// commits last.
-pub(crate) fn of_part(
-    upload: UploadId,
-    number: u16,
-    len: u64,
-    checksum: &ChecksumValue,
-) -> [u8; 16] {
-    let facts = format!("{upload} {number} {len} {}", checksum.to_base64());
-    let digest = ChecksumValue::of(ChecksumAlgorithm::Md5, facts.as_bytes());
-    digest.as_bytes().try_into().expect("an MD5 has 16 bytes")
-}
+    /// The same for a part.
+    pub(crate) async fn part_skips_md5(
+        &self,
+        upload: &Upload,
+        len: u64,
+        declared: &DeclaredDigests,
+    ) -> Result<bool, Failure> {
+        Ok(has_customer_key(upload.seal.as_ref())
+            && upload.checksum.is_some()
+            && upload.replica.is_none()
+            && is_md5_optional(len, declared)
+            && self.has_format_5().await?)
+    }
 
-/// Whether `part` has the ETag of [`of_part`].
-pub(crate) fn is_of_part(upload: UploadId, number: u16, part: &Part) -> bool {
-    part.checksum.as_ref().is_some_and(|it| part.md5 == of_part(upload, number, part.len, it))
+    /// Takes the place of a skipped MD5. It is not derived from the checksum, because a CRC does not tell two uploads of a
+    /// part apart.
+    pub(crate) fn random_etag(&self) -> [u8; 16] {
+        self.inner.runtime.entropy.u128().to_be_bytes()
+    }
 }

@@ -54,8 +54,7 @@ pub enum RefillError {
 fn digests_of(object: &Object, piece: &BodyPiece) -> Result<BodyDigests, RefillError> {
     let len = piece.range.end - piece.range.start;
     if let Some(Part { md5, checksum, .. }) = &piece.part {
-        let md5 = object.has_md5_of_part(checksum.as_ref()).then_some(*md5);
-        return Ok(BodyDigests { len, md5, checksum: checksum.clone() });
+        return Ok(BodyDigests { len, md5: Some(*md5), checksum: checksum.clone() });
     }
     let md5 = object.md5();
     let checksum = object.checksum.as_ref().filter(|it| it.kind == ChecksumKind::FullObject);

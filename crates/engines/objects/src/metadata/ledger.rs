@@ -272,6 +272,7 @@ impl Ledger {
                 stamp: None,
                 removed_elsewhere_at: None,
                 was_unreadable: false,
+                has_foreign_etag: false,
             };
             self.overwrite(name::key(place, name), record.encode());
         }
@@ -372,17 +373,38 @@ impl Ledger {
         id: Option<VersionId>,
         stamp: Option<VersionStamp>,
     ) {
-        let record = NameRecord {
+        self.write_removal(place, self.removal(name, id, stamp));
+    }
+
+    /// The same for a version that this site has had.
+    pub(crate) fn bury_stored(&mut self, place: Place<'_>, name: VersionName, version: &Version) {
+        let record =
+            self.removal(name, Some(version.ordered_id()), Some(VersionStamp::of(version)));
+        let has_foreign_etag = version.replication().has_foreign_etag;
+        self.write_removal(place, NameRecord { has_foreign_etag, ..record });
+    }
+
+    fn removal(
+        &self,
+        name: VersionName,
+        id: Option<VersionId>,
+        stamp: Option<VersionStamp>,
+    ) -> NameRecord {
+        NameRecord {
             name,
             id,
             removed: Some((self.now, self.cause)),
             stamp,
             removed_elsewhere_at: self.removed_elsewhere_at,
             was_unreadable: self.was_unreadable,
-        };
+            has_foreign_etag: false,
+        }
+    }
+
+    fn write_removal(&mut self, place: Place<'_>, record: NameRecord) {
         // Release 0.3 reads only this record, also for a null version.
-        self.overwrite(name::key(place, name), record.encode());
-        if let Some(stamp) = stamp.filter(|_| name == VersionName::Null) {
+        self.overwrite(name::key(place, record.name), record.encode());
+        if let Some(stamp) = record.stamp.filter(|_| record.name == VersionName::Null) {
             self.overwrite(name::null_key(place, stamp), record.encode());
         }
     }
@@ -399,6 +421,7 @@ impl Ledger {
             stamp: Some(VersionStamp::of(head)),
             removed_elsewhere_at: None,
             was_unreadable: false,
+            has_foreign_etag: false,
         };
         self.put(name::expired_marker_key(place), record.encode());
     }
@@ -527,12 +550,7 @@ impl Ledger {
             || self.cause == ChangeCause::Replica
             || self.bucket.is_some_and(|it| it.is_replicated())
         {
-            self.bury(
-                place,
-                name,
-                Some(old.version.ordered_id()),
-                Some(VersionStamp::of(&old.version)),
-            );
+            self.bury_stored(place, name, &old.version);
             if is_expiry && old.is_head {
                 self.note_expired_marker(place, &old.version);
             }

@@ -21,6 +21,7 @@ use tenancy::{ObjectCheck, ObjectRef};
 use types::{Revision, StorageClass, VersionId, limits};
 
 use crate::bodies::intake::{BodyTarget, Taken};
+use crate::bodies::opaque_etag;
 use crate::bodies::route::ReadRoute;
 use crate::engine::Engine;
 use crate::error::{CopyError, Failure, GetError, PutError};
@@ -247,7 +248,9 @@ impl Engine {
             matches!(object.body, Body::Parts(_)) && object.len < request.joined_below_bytes;
         let generation = self.inner.keys.keychain().key_generation();
         let is_exposed = source.key.as_ref().is_some_and(|key| key.is_exposed(generation));
-        if !changes_form && !joins && !is_exposed && (!moves || object.body == Body::Inline) {
+        let needs_bytes =
+            changes_form || joins || is_exposed || opaque_etag::copy_needs_md5(object, encryption);
+        if !needs_bytes && (!moves || object.body == Body::Inline) {
             job.rewritten = None;
             return Ok(true);
         }

@@ -6,7 +6,6 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use kv::Attempt;
 use object_records::bucket::Versioning;
-use object_records::name::VersionStamp;
 use object_records::replica::ChangeCause;
 use object_records::version::{DeleteMarker, Lineage, Version, VersionName};
 use object_records::{Home, Place, bucket, object};
@@ -323,8 +322,7 @@ impl Engine {
         {
             self.note_last_copy(&bucket, &null, &mut ledger).await?;
             if ledger.was_unreadable {
-                let stamp = VersionStamp::of(&null.version);
-                ledger.bury(place, VersionName::Null, Some(null.version.ordered_id()), Some(stamp));
+                ledger.bury_stored(place, VersionName::Null, &null.version);
             }
         }
         Ok(Some((ledger, DeleteOutcome::Marked(name))))

@@ -15,7 +15,6 @@ use types::{StorageClass, limits};
 use std::sync::atomic::Ordering;
 
 use crate::bodies::intake::{BodyTarget, Taken, take_written};
-use crate::bodies::opaque_etag;
 use crate::engine::Engine;
 use crate::error::{Failure, PutError};
 use crate::metadata::bucket_settings::BucketState;
@@ -223,10 +222,7 @@ impl Engine {
                 }
             }
         }
-        let may_skip_md5 = opaque_etag::is_md5_optional(len, &digests)
-            && digests.checksum.is_some()
-            && !is_replica;
-        if may_skip_md5 && self.put_skips_md5(terms.bucket, &terms.encryption).await? {
+        if !is_replica && self.put_skips_md5(&terms.encryption, len, &digests).await? {
             return Ok(self.take_without_md5(to, len, stream, digests, None).await?);
         }
         Ok(self.take_body(to, len, stream, digests, None).await?)
@@ -399,11 +395,10 @@ impl Engine {
             Some(blob) => Body::Blob { home: place.home.bucket(), blob: BlobLocation::of(blob) },
             None => Body::Inline,
         };
-        let random = || self.inner.runtime.entropy.u128().to_be_bytes();
         let has_foreign_etag = taken.md5.is_none();
         Object {
             len: taken.len,
-            etag: Etag::of_md5(taken.md5.unwrap_or_else(random)),
+            etag: Etag::of_md5(taken.md5.unwrap_or_else(|| self.random_etag())),
             last_modified: self.now(),
             checksum: taken.checksum.clone().map(|value| StoredChecksum {
                 value,

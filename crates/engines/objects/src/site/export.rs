@@ -232,8 +232,7 @@ impl Engine {
             let mut pieces = Vec::new();
             while let Some(located) = parts.next().await? {
                 let part = Part { blob: None, seal_id: None, ..located.part };
-                let has_md5 = found.object.has_md5_of_part(part.checksum.as_ref());
-                pieces.push(SitePiece { number: located.number, part, has_md5 });
+                pieces.push(SitePiece { number: located.number, part, has_md5: true });
             }
             let is_whole = pieces.len() == set.count as usize;
             return if is_whole { Ok(Some(pieces)) } else { Err(Failure::Damaged("part")) };

@@ -177,9 +177,7 @@ impl BodyMove<'_> {
         while let Some((number, part, _)) = parts.next().await? {
             let key = key.for_part(engine.inner.runtime.entropy.as_ref());
             let blob = part.blob.as_ref();
-            let has_md5 = self.stored.object.has_md5_of_part(part.checksum.as_ref());
-            let md5 = has_md5.then_some(part.md5);
-            let piece = PlainPiece { former_key, offset, len: part.len, md5, blob };
+            let piece = PlainPiece { former_key, offset, len: part.len, md5: Some(part.md5), blob };
             let mut bytes = self.seal_piece(piece, &key).await?;
             offset += part.len;
             let part = Part { seal_id: Some(key.seal_id), ..part };

@@ -1,11 +1,11 @@
-//! Large bodies under SSE-KMS and SSE-C, whose checksum takes the place of the MD5.
+//! Large bodies under SSE-C, whose checksum takes the place of the MD5.
 
 use blobs::digest::{ChecksumAlgorithm, ChecksumKind, ChecksumValue};
 use md5::{Digest as _, Md5};
 use objects::*;
 use types::UploadId;
 
-use crate::sealing::{customer, finalize, named, record, write};
+use crate::sealing::{copy_request, customer, finalize, named, record, write};
 use crate::support::*;
 
 const CRC: ChecksumAlgorithm = ChecksumAlgorithm::Crc32;
@@ -18,8 +18,8 @@ async fn world_of_format(format: u8) -> World {
     world
 }
 
-fn kms() -> EncryptionRequest {
-    EncryptionRequest::Named(named("one"))
+fn own_key() -> EncryptionRequest {
+    EncryptionRequest::Customer(customer(1))
 }
 
 fn md5_of(content: &[u8]) -> String {
@@ -57,64 +57,86 @@ async fn gets_md5(
 }
 
 #[tokio::test]
-async fn only_a_large_body_with_a_chosen_key_and_a_checksum_lacks_its_md5() {
+async fn only_a_large_body_with_a_customers_key_and_a_checksum_lacks_its_md5() {
     let world = &world_of_format(5).await;
     let large = &bytes(LARGE, 1);
-    assert!(!gets_md5(world, large, kms(), checksum_of(large)).await);
-    assert!(world.get("k").await.as_ref() == Some(large));
-    let own_key = EncryptionRequest::Customer(customer(1));
-    assert!(!gets_md5(world, large, own_key, checksum_of(large)).await);
+    assert!(!gets_md5(world, large, own_key(), checksum_of(large)).await);
 
     let small = &bytes(SMALL, 1);
-    assert!(gets_md5(world, small, kms(), checksum_of(small)).await);
-    assert!(gets_md5(world, large, kms(), DeclaredDigests::default()).await);
+    assert!(gets_md5(world, small, own_key(), checksum_of(small)).await);
+    assert!(gets_md5(world, large, own_key(), DeclaredDigests::default()).await);
     let both = DeclaredDigests { md5: Some(Md5::digest(large).into()), ..checksum_of(large) };
-    assert!(gets_md5(world, large, kms(), both).await);
-    assert!(gets_md5(world, large, EncryptionRequest::Managed, checksum_of(large)).await);
-    assert!(gets_md5(&world_of_format(4).await, large, kms(), checksum_of(large)).await);
+    assert!(gets_md5(world, large, own_key(), both).await);
+    // Other sites get these, and may know them only by their ETags.
+    for encryption in [EncryptionRequest::Managed, EncryptionRequest::Named(named("one"))] {
+        assert!(gets_md5(world, large, encryption, checksum_of(large)).await);
+    }
+    assert!(gets_md5(&world_of_format(4).await, large, own_key(), checksum_of(large)).await);
 
-    let refused = put(world, large, kms(), checksum_of(small)).await;
+    let refused = put(world, large, own_key(), checksum_of(small)).await;
     assert!(matches!(refused, Err(PutError::Digest(DigestMismatch::Checksum))));
     world.check().await;
 }
 
+/// The ETag of a copy of the object "k".
+async fn etag_of_copy(world: &World, encryption: EncryptionRequest) -> String {
+    let source = world.on::<tenancy::action::GetObject>("k").await;
+    let target = world.on::<tenancy::action::PutObject>("copy").await;
+    let request = copy_request(&own_key(), &encryption);
+    world.engine.copy_object(source, target, request).await.expect("a copy").etag
+}
+
 #[tokio::test]
-async fn a_default_key_counts_only_while_it_is_set() {
+async fn a_copy_without_the_customers_key_gets_its_md5() {
     let world = &world_of_format(5).await;
     let large = &bytes(LARGE, 1);
-    let other = world.second_engine().await;
-    for uses_kms in [true, false] {
-        let key_id = uses_kms.then(|| "one".to_owned());
-        let setting = BucketEncryption { uses_kms, key_id, ..BucketEncryption::default() };
-        other.set_bucket_encryption(world.on_bucket("first").await, Some(setting)).await.unwrap();
-        assert!(gets_md5(world, large, EncryptionRequest::BucketDefault, checksum_of(large)).await);
-        let again = gets_md5(world, large, EncryptionRequest::BucketDefault, checksum_of(large));
-        assert_eq!(again.await, !uses_kms);
-    }
+    let written = put(world, large, own_key(), checksum_of(large)).await.expect("a put");
+    let other_key = EncryptionRequest::Customer(customer(2));
+    assert_eq!(etag_of_copy(world, other_key).await, written.etag);
+    assert!(record(world, "copy").await.1.md5().is_none());
+    assert_eq!(etag_of_copy(world, EncryptionRequest::Managed).await, md5_of(large));
+    assert!(record(world, "copy").await.1.md5().is_some());
+    world.check().await;
 }
 
-async fn part(world: &World, upload: UploadId, number: u16, content: &[u8]) -> String {
-    world.part("k", upload, number, content).await.etag
+async fn part(world: &World, upload: UploadId, content: &[u8]) -> String {
+    let request = PartRequest {
+        upload,
+        number: part_number(1),
+        len: content.len() as u64,
+        digests: DeclaredDigests::default(),
+        body: body(content),
+        customer_key: Some(customer(1)),
+    };
+    world.engine.put_part(world.on("k").await, request).await.expect("a part").etag
 }
 
 #[tokio::test]
-async fn a_repeated_part_keeps_its_etag_and_the_object_trusts_the_checksums_of_its_parts() {
+async fn the_etag_of_a_replaced_part_is_refused_although_both_have_one_checksum() {
     let world = &world_of_format(5).await;
-    let options = WriteOptions { encryption: kms(), ..WriteOptions::default() };
+    let options = WriteOptions { encryption: own_key(), ..WriteOptions::default() };
     let checksum = Some((CRC, ChecksumKind::FullObject));
     let upload =
         world.begin_with("k", NewUpload { options, checksum, ..NewUpload::default() }).await;
-    let first = bytes(PART, 1);
-    let last = bytes(SMALL, 2);
-    let etag = part(world, upload, 1, &first).await;
-    assert_ne!(etag, md5_of(&first));
-    assert_ne!(part(world, upload, 1, &bytes(PART, 3)).await, etag);
-    assert_eq!(part(world, upload, 1, &first).await, etag);
-    assert_eq!(part(world, upload, 2, &last).await, md5_of(&last));
-    world.complete("k", upload, &[(1, &etag), (2, &md5_of(&last))]).await.expect("an object");
-
-    assert!(world.get("k").await == Some([first.clone(), last].concat()));
-    let (_, object) = record(world, "k").await;
-    assert!(!object.has_md5_of_part(Some(&ChecksumValue::of(CRC, &first))));
+    // All blocks that end with their own CRC have the same CRC.
+    let [first, second] = [1, 2].map(|seed| {
+        let mut block = bytes(LARGE, seed);
+        let crc = ChecksumValue::of(CRC, &block);
+        block.extend(crc.as_bytes().iter().rev());
+        block
+    });
+    assert_eq!(ChecksumValue::of(CRC, &first), ChecksumValue::of(CRC, &second));
+    let stale = part(world, upload, &first).await;
+    let etag = part(world, upload, &second).await;
+    assert_ne!(etag, md5_of(&second));
+    let complete = async |etag: &str| {
+        let parts = completed(&[(1, etag)]);
+        let request =
+            CompleteRequest { parts, customer_key: Some(customer(1)), ..Default::default() };
+        world.engine.complete_upload(world.on("k").await, upload, request).await
+    };
+    assert!(matches!(complete(&stale).await, Err(CompleteError::InvalidPart { number: 1 })));
+    complete(&etag).await.expect("an object");
+    assert_eq!(etag_of_copy(world, EncryptionRequest::Managed).await, md5_of(&second));
     world.check().await;
 }

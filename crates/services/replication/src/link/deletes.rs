@@ -127,9 +127,8 @@ impl OpenLink {
             let HeadAnswer::Object(stored) = self.look(key, name, record.stamp).await? else {
                 continue;
             };
-            let etag = record.stamp.and_then(|stamp| stamp.etag);
             let is_copy =
-                etag.is_some_and(|etag| stored.content().matches_etag(etag) != Some(false));
+                record.stamp.is_some() && stored.content().matches_removed(record) != Some(false);
             // Even a copy that the target calls lost stays: its other parts may be whole, and its drives may recover.
             if is_copy {
                 return Err(SendRefusal::LastCopy.into());
@@ -219,12 +218,7 @@ impl OpenLink {
         let last_kept = last_expiry.max(unsent_marker);
         let mut is_in_doubt = false;
         for record in self.removals(key, removed).await?.iter().filter(|it| it.id > last_kept) {
-            let matches = match record.stamp.map(|stamp| stamp.etag) {
-                Some(Some(etag)) => stored.content().matches_etag(etag),
-                Some(None) => Some(false),
-                // Release 0.3 notes no stamp.
-                None => None,
-            };
+            let matches = stored.content().matches_removed(record);
             // A client of the target may have restored the same bytes since.
             let is_later =
                 record.removed.is_some_and(|(at, _)| stored.is_written_after(at, self.clock.now()));

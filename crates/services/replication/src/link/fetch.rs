@@ -80,7 +80,13 @@ impl OpenLink {
 impl ObjectFetch<'_> {
     async fn run(&self) -> Result<(), SendError> {
         let _place = self.link.place_for_download(self.later.len).await;
-        if self.etag.parts == 0 { self.put_whole().await } else { self.put_in_parts().await }
+        if self.is_whole() { self.put_whole().await } else { self.put_in_parts().await }
+    }
+
+    /// A copy of a multipart object may have a checksum that no upload in parts computes. It was sent in one piece then, so
+    /// only that checksum proves it.
+    fn is_whole(&self) -> bool {
+        self.etag.parts == 0 || (self.checksum.is_some() && self.checksum_of_parts().is_none())
     }
 
     fn options(&self) -> WriteOptions {
@@ -151,7 +157,7 @@ impl ObjectFetch<'_> {
     /// The digest that proves the bytes, if it is one of the parts' digests.
     fn digest_of_parts(&self) -> Option<ChecksumValue> {
         match self.checksum_of_parts() {
-            _ if self.etag.parts == 0 => None,
+            _ if self.is_whole() => None,
             Some(it) => (it.kind == ChecksumKind::Composite).then(|| it.value.clone()),
             None => ChecksumValue::new(ChecksumAlgorithm::Md5, &self.etag.md5),
         }

@@ -49,11 +49,10 @@ fn describe(object: &Object, parts: &[PartInfo], kind: TargetKind) -> UploadDesc
     let describe_part = |part: &PartInfo| {
         // A copy may have another checksum than its parts.
         let checksum = part.checksum.as_ref().filter(|it| Some(it.algorithm()) == algorithm);
-        let has_md5 = object.has_md5_of_part(part.checksum.as_ref());
         UploadPart {
             number: part.number.get().into(),
             len: part.len,
-            md5: Etag::parse(&part.etag).filter(|_| has_md5).map(|etag| etag.md5),
+            md5: Etag::parse(&part.etag).map(|etag| etag.md5),
             checksum: checksum.map(|it| it.to_base64()),
         }
     };

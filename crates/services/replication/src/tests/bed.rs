@@ -10,6 +10,7 @@ use kv::{Batch, Kv, control};
 use net::LocalTransport;
 use object_records::name::{self, NameRecord};
 use object_records::object::Object;
+use object_records::replica::ReplicaSource;
 use object_records::{Home, Place, Record as _};
 use objects::*;
 use outbound::{OutboundClient, OutboundOptions};
@@ -18,7 +19,7 @@ use runtime::disk::SimDisk;
 use runtime::{Runtime, Throttle};
 use tenancy::action::{Action, VersionedAction};
 use tenancy::{Authorized, Gate, ObjectRef, Principal, RequestContext};
-use types::{AccessKeyId, AccountId, BucketName, ObjectKey};
+use types::{AccessKeyId, AccountId, BucketName, ObjectKey, UnixMillis, VersionId};
 
 use super::target::MemoryTarget;
 use crate::sink::LinkSink;
@@ -150,6 +151,26 @@ impl Bed {
         request.headers.user.insert("owner".to_owned(), "ada".to_owned());
         let written = self.engine.put_object(self.on(key).await, request).await.expect("a put");
         Written { key: key.to_owned(), name: written.version.expect("a version") }
+    }
+
+    /// Writes a version as `mirror` imports it, with an ETag that is not its MD5.
+    pub(super) async fn put_with_foreign_etag(&self, key: &str) -> Written {
+        let mut request = PutRequest::of_bytes(key.to_owned().into(), "text/plain");
+        let name = VersionName::Uuid(VersionId::new(7));
+        request.options.replica = Some(Box::new(ReplicaSource {
+            name,
+            written_ns: None,
+            etag: Some(Etag::of_md5([0x11; 16])),
+            tags_at: UnixMillis(0),
+            hold_at: UnixMillis(0),
+            revives: false,
+            is_import: true,
+            is_bypass_denied: false,
+            removed_at: None,
+            origin: None,
+        }));
+        self.engine.put_object(self.on(key).await, request).await.expect("a put");
+        Written { key: key.to_owned(), name }
     }
 
     /// Whether its lock has let it go, with the bypass.

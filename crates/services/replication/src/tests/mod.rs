@@ -187,6 +187,17 @@ async fn a_last_copy_stays_even_if_the_target_calls_it_lost() {
 }
 
 #[tokio::test]
+async fn a_foreign_etag_does_not_prove_that_a_plain_target_has_no_last_copy() {
+    let bed = Bed::new(TargetKind::S3, TargetLimits::default()).await;
+    let version = bed.put_with_foreign_etag("last").await;
+    let etag = objects::Etag::of_md5([0x22; 16]);
+    bed.target.keep("last", object_records::object::Object { etag, ..bed.source(&version).await });
+    assert!(bed.remove(&version).await);
+    bed.note_unreadable(&version).await;
+    assert_eq!(bed.deliver(&version, TaskKind::Removed).await, refused(SendRefusal::LastCopy));
+}
+
+#[tokio::test]
 async fn the_walk_names_each_version_that_is_not_known_to_be_whole() {
     let bed = minio().await;
     let count = 2 * FeedTuning::SMALL.page_entries + 1;

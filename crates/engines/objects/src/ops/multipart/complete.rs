@@ -11,7 +11,7 @@ use object_records::garbage::Candidate;
 use object_records::manifest::{self, Manifest};
 use object_records::object::{Body, Object, PartSet};
 use object_records::part::{self, Part};
-use object_records::replica::{ReplicaSource, ReplicationFacts};
+use object_records::replica::ReplicaSource;
 use object_records::upload::Upload;
 use object_records::version::{Lineage, Version};
 use object_records::{Etag, Place, Record as _, Undecodable, pulse};
@@ -19,7 +19,6 @@ use types::{UploadId, limits};
 
 use super::UploadPlace;
 use super::lost_parts::PartsCheck;
-use crate::bodies::opaque_etag;
 use crate::engine::Engine;
 use crate::error::{CompleteError, Failure, ReplicaError};
 use crate::metadata::commit::Committer;
@@ -157,9 +156,6 @@ impl Engine {
             return Err(CompleteError::WrongLength);
         }
         let md5s = listed.parts.iter().map(|(_, part)| part.md5);
-        let is_opaque =
-            |(number, part): &(u16, Part)| opaque_etag::is_of_part(place.id, *number, part);
-        let has_foreign_etag = upload.seal.is_some() && listed.parts.iter().any(is_opaque);
         Ok(Object {
             len,
             etag: etag_of(md5s).ok_or(CompleteError::NoParts)?,
@@ -182,7 +178,7 @@ impl Engine {
             acl: upload.acl.clone(),
             is_counted: false,
             snapshot: Default::default(),
-            replication: ReplicationFacts { has_foreign_etag, ..ReplicationFacts::default() },
+            replication: Default::default(),
         })
     }
 }

@@ -15,7 +15,6 @@ use types::{PartNumber, limits};
 
 use super::UploadPlace;
 use crate::bodies::intake::{BodyTarget, Taken};
-use crate::bodies::opaque_etag;
 use crate::engine::Engine;
 use crate::error::{Failure, UploadError};
 use crate::metadata::bucket_settings::BucketState;
@@ -77,8 +76,7 @@ impl Engine {
         let algorithm = algorithm_for(&upload, &declared)?;
         self.admit_part(&place, number, len).await?;
         let to = BodyTarget { home: place.home, asked: upload.asked, key: key.as_ref() };
-        let may_skip_md5 = opaque_etag::is_md5_optional(len, &declared);
-        let taken = match may_skip_md5 && self.part_skips_md5(&upload).await? {
+        let taken = match self.part_skips_md5(&upload, len, &declared).await? {
             true => self.take_without_md5(to, len, body, declared, algorithm).await?,
             false => self.take_body(to, len, body, declared, algorithm).await?,
         };
@@ -114,11 +112,9 @@ impl Engine {
     ) -> Result<WriteResult, UploadError> {
         let number = number.get();
         let key = &part::key(place.home, place.id, number);
-        let opaque = |checksum| opaque_etag::of_part(place.id, number, taken.len, checksum);
-        let md5 = taken.md5.or_else(|| taken.checksum.as_ref().map(opaque));
         let record = Part {
             len: taken.len,
-            md5: md5.ok_or(Failure::Damaged("checksum"))?,
+            md5: taken.md5.unwrap_or_else(|| self.random_etag()),
             last_modified: self.now(),
             checksum: taken.checksum.clone(),
             blob: taken.bytes.blob().map(BlobLocation::of),

@@ -1,7 +1,6 @@
 """A site gets back from its targets what it has lost: the bytes of versions, and the writes after its backup."""
 
 import contextlib
-import hashlib
 import json
 import os
 import time
@@ -71,15 +70,6 @@ class Sites(unittest.TestCase):
             version = put_in_parts(self.s3, BUCKET, prefix + key, PARTS, **more)["VersionId"]
             self.written[prefix + key, version] = b"".join(PARTS)
 
-    def put_without_md5(self) -> None:
-        """Under SSE-KMS only the checksum proves the bytes of these."""
-        sealing = {"ServerSideEncryption": "aws:kms", "ChecksumAlgorithm": "CRC32"}
-        self.put("opaque", **sealing)
-        self.assertNotIn(hashlib.md5(BODY).hexdigest(), self.s3.head_object(Bucket=BUCKET, Key="opaque")["ETag"])
-        done = put_in_parts(self.s3, BUCKET, "opaque-parts", PARTS, **sealing)
-        self.written["opaque-parts", done["VersionId"]] = b"".join(PARTS)
-        self.assertNotIn(hashlib.md5(b"".join(hashlib.md5(part).digest() for part in PARTS)).hexdigest(), done["ETag"])
-
     def unreadable(self) -> list[str]:
         return [key for (key, version), body in self.written.items() if read(self.s3, key, VersionId=version) != body]
 
@@ -102,7 +92,6 @@ class Refill(Sites):
         line = Line(there.endpoint)
         self.here.replicate(BUCKET, f"{line.url}/{BUCKET}")
         self.put_each_kind()
-        self.put_without_md5()
         self.put("named", ServerSideEncryption="aws:kms")
         copy = self.s3.copy_object(Bucket=BUCKET, Key="copy", CopySource=f"{BUCKET}/twice")
         self.written["copy", copy["VersionId"]] = data(50_000, 4)
@@ -160,23 +149,19 @@ class Refill(Sites):
         self.here.replicate(BUCKET, f"{there.endpoint}/{BUCKET}", "--kind=s3")
         self.here.catch_up(BUCKET)
         self.put_each_kind()
-        self.put_without_md5()
         self.put("forged")
-        self.put("forged-opaque", ServerSideEncryption="aws:kms", ChecksumAlgorithm="CRC32")
         self.here.catch_up(BUCKET)
-        forged = ["forged", "forged-opaque"]
-        for key in forged:
-            copy = there.s3.head_object(Bucket=BUCKET, Key=key)["VersionId"]
-            there.s3.delete_object(Bucket=BUCKET, Key=key, VersionId=copy)
-            there.s3.put_object(Bucket=BUCKET, Key=key, Body=data(len(BODY), 9))
+        copy = there.s3.head_object(Bucket=BUCKET, Key="forged")["VersionId"]
+        there.s3.delete_object(Bucket=BUCKET, Key="forged", VersionId=copy)
+        there.s3.put_object(Bucket=BUCKET, Key="forged", Body=data(len(BODY), 9))
 
         self.here.burn()
         done = self.here.run("replicate", "fetch", BUCKET)
         self.assertEqual(done.returncode, 1, done)
-        self.assertIn('other bytes than this version had (2), such as "forged', done.stdout)
-        self.assertEqual(self.unreadable(), forged)
-        self.assertEqual([read(self.s3, key) for key in forged], [None, None])
-        self.assertEqual(differences(self.here), dict.fromkeys(forged, "its bytes are lost on this site"))
+        self.assertIn('other bytes than this version had (1), such as "forged"', done.stdout)
+        self.assertEqual(self.unreadable(), ["forged"])
+        self.assertIsNone(read(self.s3, "forged"))
+        self.assertEqual(differences(self.here), {"forged": "its bytes are lost on this site"})
 
     def test_drives_that_are_briefly_away_cause_no_download(self) -> None:
         there = self.second_site()
