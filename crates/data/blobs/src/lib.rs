@@ -156,6 +156,7 @@ struct Inner {
     frames: FramePool,
     /// Bodies that are being cut.
     cutters: AtomicUsize,
+    fetches: read::FetchCount,
     latency: Latency,
     own_zone: OwnZone,
     void: Arc<VoidQueue>,
@@ -188,6 +189,7 @@ impl BlobStore {
             pool: Arc::default(),
             frames: FramePool::default(),
             cutters: AtomicUsize::new(0),
+            fetches: read::FetchCount::default(),
             latency: Latency::default(),
             own_zone: OwnZone::default(),
             void: Arc::default(),

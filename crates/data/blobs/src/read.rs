@@ -39,8 +39,8 @@ const FIRST_BYTES: usize = 1 << 20;
 const CACHED_BYTES: usize = 512 << 10;
 /// The least bytes of a window that page caches serve through another thread or machine.
 const NEARBY_BYTES: usize = 1 << 20;
-/// Such a window grows with the round trip, so that each carries this many bytes a second.
-const NEARBY_BYTES_PER_SECOND: f64 = 400e6;
+/// Such windows grow with the round trip, so that all together carry this many bytes a second.
+const NEARBY_BYTES_PER_SECOND: f64 = 800e6;
 /// Such windows in flight.
 const NEARBY_WINDOWS: usize = 2;
 /// The largest window reads 4 MiB of each shard: a spinning disk then transfers for longer than it seeks.
@@ -123,21 +123,37 @@ fn at_most_needed(source: Source, bytes: usize) -> usize {
     }
 }
 
+/// Counts the windows of all readers that are in flight. Each holds a clone.
+#[derive(Clone, Default)]
+pub(crate) struct FetchCount(Arc<()>);
+
+impl FetchCount {
+    fn windows(&self) -> usize {
+        Arc::strong_count(&self.0) - 1
+    }
+}
+
 /// Where the window of `bytes` came from that `fetcher` has just fetched.
-fn source_of(fetcher: &Fetcher, bytes: usize) -> Source {
+fn source_of(fetcher: &Fetcher, bytes: usize, fetches: &FetchCount) -> Source {
     if !fetcher.has_waited() && !fetcher.has_met_device() {
         return Source::Memory;
     }
     // The round trip does not matter to a small body, and may take a probe to find out.
     let round_trip = if bytes >= CACHED_BYTES { fetcher.round_trip() } else { Duration::ZERO };
-    if round_trip >= SLOW_ROUND_TRIP {
-        return Source::SlowLine;
+    if !fetcher.has_met_device() {
+        Source::Caches { window_bytes: nearby_window_bytes(round_trip, fetches.windows()) }
+    } else if round_trip >= SLOW_ROUND_TRIP {
+        Source::SlowLine
+    } else {
+        Source::Drives
     }
-    if fetcher.has_met_device() {
-        return Source::Drives;
-    }
-    let in_flight_bytes = (round_trip.as_secs_f64() * NEARBY_BYTES_PER_SECOND) as usize;
-    Source::Caches { window_bytes: in_flight_bytes.max(NEARBY_BYTES) }
+}
+
+/// All `windows` in flight fill the line together. Many of them also lengthen the measured round trip, because they queue at
+/// the processors, and larger ones would then only cost memory.
+fn nearby_window_bytes(round_trip: Duration, windows: usize) -> usize {
+    let line_bytes = (round_trip.as_secs_f64() * NEARBY_BYTES_PER_SECOND) as usize;
+    NEARBY_BYTES.max(line_bytes / windows.max(NEARBY_WINDOWS))
 }
 
 /// What to read.
@@ -284,7 +300,7 @@ impl Reader {
 
     fn take_in(&mut self, Fetched { fetcher, window, took }: Fetched) -> Result<(), ReadError> {
         let window = window?;
-        let source = source_of(&fetcher, window.bytes);
+        let source = source_of(&fetcher, window.bytes, &self.store.fetches);
         self.base.pace.fetched(window.bytes, took, source);
         self.source = Some(source);
         self.fetcher = fetcher;
@@ -354,7 +370,9 @@ impl Reader {
         let mut fetcher = self.fetcher.clone();
         let range = self.range.clone();
         let clock = self.store.runtime.clock.clone();
+        let counted = self.store.fetches.clone();
         Box::pin(async move {
+            let _counted = counted;
             let began = clock.monotonic();
             let pieces = open_window(&mut fetcher, stripes, &range, sealed.as_deref()).await;
             let window =
@@ -434,5 +452,19 @@ async fn watch(reader: Weak<Mutex<Reader>>, clock: Arc<dyn Clock>) {
         if reader.holds_much() && reader.base.pace.is_paused() && reader.store.budget.is_short() {
             reader.release();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cached_windows_grow_with_the_round_trip_and_shrink_with_their_number() {
+        let bytes = |ms, windows| nearby_window_bytes(Duration::from_millis(ms), windows);
+        assert_eq!(bytes(1, 0), NEARBY_BYTES);
+        assert_eq!(bytes(125, 0), 50_000_000);
+        assert_eq!(bytes(125, 20), 5_000_000);
+        assert_eq!(bytes(40, 40), NEARBY_BYTES);
     }
 }
