@@ -30,6 +30,8 @@ use crate::spans;
 const AVOID_WINDOWS: u32 = 16;
 /// A drive that has not answered a read by now will not.
 const READ_MAX: Duration = Duration::from_secs(30);
+/// The same for a read whose carrier ends it when it stops making progress. Many such reads may share a narrow line.
+const WATCHED_READ_MAX: Duration = Duration::from_secs(600);
 /// While a read waits, it looks the copies up again this often, because a shard may have left the drive that hangs.
 const STUCK_AFTER: Duration = Duration::from_secs(2);
 /// While a read can go on, a missing shard causes a new look-up at most this often.
@@ -95,6 +97,7 @@ struct Pending {
     place: ShardCopy,
     since: Duration,
     late_after: Duration,
+    lost_after: Duration,
     /// The wait after which it is judged next.
     judged_after: Duration,
     span: Span,
@@ -311,11 +314,13 @@ impl Fetcher {
         let span = spans::shard_read(place.drive, place.index, ask.stripes.len());
         let late_after = self.store.latency.late_after(kind_of(&ask, grid));
         let judged_after = late_after;
+        let is_watched = store.carrier.watches_reads(place.drive);
         pending.push(Pending {
             ask: ask.clone(),
             place,
             since,
             late_after,
+            lost_after: if is_watched { WATCHED_READ_MAX } else { READ_MAX },
             judged_after,
             span: span.clone(),
         });
@@ -479,10 +484,10 @@ impl Fetcher {
         for read in pending.iter_mut() {
             let waited = now.saturating_sub(read.since);
             if waited >= read.late_after {
-                read.judged_after = READ_MAX.min(waited + STUCK_AFTER);
+                read.judged_after = read.lost_after.min(waited + STUCK_AFTER);
             }
-            let Pending { ask, place, late_after, span, .. } = &*read;
-            if waited >= READ_MAX {
+            let Pending { ask, place, late_after, lost_after, span, .. } = &*read;
+            if waited >= *lost_after {
                 ask.stripes.clone().for_each(|row| grid.lost(ask.shard, row));
                 self.give_up(ask.shard, *place, DamageKind::Away, grid);
             } else if waited >= *late_after && grid.trust(ask.shard) == Trust::Good {
@@ -491,7 +496,7 @@ impl Fetcher {
                 grid.set_trust(ask.shard, Trust::Slow);
             }
         }
-        pending.retain(|pending| now.saturating_sub(pending.since) < READ_MAX);
+        pending.retain(|pending| now.saturating_sub(pending.since) < pending.lost_after);
     }
 
     /// What others overtook is left alone for a while; and its time so far is a measurement too.

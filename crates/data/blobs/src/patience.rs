@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use net::{DeliveryMeter, ShardId};
 use types::DriveId;
-use types::limits::FRAME_BYTES;
 
 use crate::drives::GRACE;
 
@@ -50,9 +49,12 @@ impl Laggards {
         meters.map(DeliveryMeter::advance).max().unwrap_or(0)
     }
 
-    /// Whether a step that lacks its quorum should wait once more. A trickle does not count, so that every step ends.
+    /// Whether a step that lacks its quorum should wait once more.
     pub(crate) fn are_worth_another_wait(&mut self) -> bool {
-        self.advance() >= FRAME_BYTES as u64
+        let meters = self.0.iter_mut().filter_map(|laggard| laggard.delivery.as_mut());
+        // Every meter takes its look, so that none counts these bytes for a later wait.
+        meters.map(DeliveryMeter::has_progressed).filter(|has_progressed| *has_progressed).count()
+            > 0
     }
 }
 

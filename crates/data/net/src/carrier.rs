@@ -28,6 +28,11 @@ pub trait ShardTransport: Send + Sync + 'static {
         false
     }
 
+    /// Whether the carrier itself ends a read of `drive` that makes no progress.
+    fn watches_reads(&self, _drive: DriveId) -> bool {
+        false
+    }
+
     /// Reads `count` frames from `first` on (fewer at the end of the shard), in order and unverified: the
     /// caller verifies.
     async fn read(

@@ -4,8 +4,8 @@
 //! TCP is the only flow control. A connection whose call has ended in order serves the next one; any other is closed.
 //!
 //! They complement a gRPC link, and use its port. A caller asks for one by the ALPN name `SERVICE/direct`. Version 0.4, and a
-//! node that has too many, refuses that handshake, and the call then goes over gRPC. They carry no pings: the caller closes
-//! them when its gRPC connection to that node falls silent, and TCP's keep-alive finds a caller that has vanished.
+//! node that has too many, refuses that handshake, and the call then goes over gRPC. They carry no pings: both sides close
+//! them when the whole line to that node falls silent (`peer_line.rs`), and TCP's keep-alive finds a single dead one.
 //!
 //! ```text
 //! piece   kind (1), length (4, big-endian), bytes
@@ -25,7 +25,7 @@ use tokio::net::TcpStream;
 
 use crate::limits::{DIRECT_CONNECTIONS_MAX, DIRECT_UNANSWERED_MAX, KEEP_ALIVE, SILENT_MAX};
 
-pub(crate) use caller::{DirectDialer, DirectPool};
+pub(crate) use caller::DirectPool;
 pub(crate) use server::serve;
 
 const PROTOCOL_SUFFIX: &str = "/direct";

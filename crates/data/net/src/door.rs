@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::TryFutureExt as _;
 use rustls::ServerConfig;
 use rustls::server::{Acceptor, ClientHello};
 use tokio::net::{TcpListener, TcpStream};
@@ -11,9 +12,10 @@ use tokio::task::JoinSet;
 use tokio_rustls::LazyConfigAcceptor;
 
 use crate::grpc::RoundTrip;
-use crate::limits::{CONNECT_MAX, HANDSHAKES_MAX, JOINERS_MAX, TLS_SEND_BYTES};
+use crate::limits::{ACCEPT_MAX, CONNECT_MAX, HANDSHAKES_MAX, JOINERS_MAX, TLS_SEND_BYTES};
 use crate::link::{LinkError, cut, within};
 use crate::listen::Serving;
+use crate::peer_line::PeerLines;
 use crate::roster::Caller;
 use crate::service::Service;
 use crate::tls::{JOIN_NAME, Tls};
@@ -60,6 +62,7 @@ struct Door {
     joining: Arc<ServerConfig>,
     joiners: Arc<Semaphore>,
     direct_places: Arc<Semaphore>,
+    lines: PeerLines,
     serving: Serving,
 }
 
@@ -83,6 +86,7 @@ impl Door {
             joining: speaking(&tls.joining, grpc::PROTOCOL),
             joiners: Arc::new(Semaphore::new(JOINERS_MAX)),
             direct_places: Arc::new(Semaphore::new(serving.server.limits().direct_connections)),
+            lines: tls.lines.clone(),
             serving,
         }
     }
@@ -111,15 +115,12 @@ impl Door {
         tcp.set_nodelay(true).map_err(cut)?;
         let serving = &self.serving;
         let clock = &*serving.clock;
-        let shaken = async {
-            let hello = LazyConfigAcceptor::new(Acceptor::default(), tcp::buffered(tcp));
-            let hello = hello.await.map_err(cut)?;
-            let began = clock.monotonic();
-            let (purpose, config) = self.sort(&hello.client_hello())?;
-            let stream = hello.into_stream(config).await.map_err(cut)?;
-            Ok::<_, LinkError>((stream, purpose, RoundTrip::since(began, clock)))
-        };
-        let (mut stream, purpose, round_trip) = within(clock, CONNECT_MAX, shaken).await?;
+        let hello = LazyConfigAcceptor::new(Acceptor::default(), tcp::buffered(tcp));
+        let hello = within(clock, CONNECT_MAX, hello.map_err(cut)).await?;
+        let began = clock.monotonic();
+        let (purpose, config) = self.sort(&hello.client_hello())?;
+        let mut stream = within(clock, ACCEPT_MAX, hello.into_stream(config).map_err(cut)).await?;
+        let round_trip = RoundTrip::since(began, clock);
         drop(handshake);
         let direct = match purpose {
             Purpose::Join(_place) => return grpc::server::join(stream, round_trip, serving).await,
@@ -130,12 +131,13 @@ impl Door {
         let certificates = stream.get_ref().1.peer_certificates();
         let caller = certificates.and_then(|it| Caller::new(it, serving.roster.clone()));
         let caller = caller.ok_or_else(|| cut("the certificate names no node"))?;
+        let line = self.lines.to(caller.node());
         let served = async {
             match direct {
                 Some((service, place)) => {
-                    direct::serve(stream, place, &caller, service, serving).await
+                    direct::serve(stream, place, &caller, service, &line, serving).await
                 }
-                None => grpc::server::serve(stream, round_trip, &caller, serving).await,
+                None => grpc::server::serve(stream, round_trip, &caller, &line, serving).await,
             }
         };
         tokio::select! {

@@ -19,15 +19,17 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use runtime::Clock;
 use tokio::sync::{Semaphore, mpsc};
 
-use crate::direct::{DirectDialer, DirectPool};
+use crate::direct::DirectPool;
 use crate::identity::IdentityError;
 use crate::limits::{
     CALL_BYTES_PER_SECOND, CONNECTION_WINDOW_BYTES, HTTP2_FRAME_BYTES, KEEP_ALIVE,
     KEEP_ALIVE_ROUND_TRIPS, REQUEST_WINDOW_BYTES, RESPONSE_WINDOW_BYTES, ROUND_TRIP_MAX,
-    SILENT_MAX,
+    SILENT_MAX, STARVED_MAX_SECONDS,
 };
 use crate::link::{Call, Connections, Dial, Link, LinkError, Message, Refusal, cut, unreached};
+use crate::peer_line::{PeerLine, SocketKind};
 use crate::pieces::Pieces;
+use crate::shared_call::ConnectionLoad;
 use crate::silence::{shows_life, until_silent};
 use crate::socket::{SocketMeter, Traffic};
 use crate::tcp::TcpDialer;
@@ -56,15 +58,27 @@ impl RoundTrip {
         SILENT_MAX + self.0 * KEEP_ALIVE_ROUND_TRIPS
     }
 
-    /// Returns when the connection of `socket` has shown no life for too long. `each_look` runs about once a second.
-    async fn until_silent(self, socket: &SocketMeter, clock: &dyn Clock, each_look: impl Fn()) {
+    /// Counts `socket` as a part of `line`, and returns when it has shown no life for too long. `each_look` runs about once a
+    /// second.
+    async fn until_silent(
+        self,
+        socket: &SocketMeter,
+        line: &PeerLine,
+        clock: &Arc<dyn Clock>,
+        each_look: impl Fn(),
+    ) {
+        let silence_max = self.silence_max();
+        line.add(socket.clone(), SocketKind::Grpc { silence_max }, clock);
         let mut last = Traffic::default();
+        let mut quiet_seconds = 0;
         let has_progressed = || {
             each_look();
             let now = socket.traffic().unwrap_or(last);
-            shows_life(std::mem::replace(&mut last, now), now)
+            let is_alive = shows_life(std::mem::replace(&mut last, now), now);
+            quiet_seconds = if is_alive { 0 } else { quiet_seconds + 1 };
+            is_alive || (quiet_seconds <= STARVED_MAX_SECONDS && line.is_busy())
         };
-        until_silent(clock, self.silence_max(), has_progressed).await;
+        until_silent(&**clock, silence_max, has_progressed).await;
     }
 
     fn request_window_bytes(self) -> u32 {
@@ -76,6 +90,8 @@ impl RoundTrip {
 /// The way to one node over gRPC.
 pub(crate) struct GrpcLink {
     connections: Connections<Dialer>,
+    direct: Arc<DirectPool>,
+    line: PeerLine,
     uri: Uri,
 }
 
@@ -88,22 +104,23 @@ impl GrpcLink {
     ) -> Result<Self, IdentityError> {
         let uri = format!("https://{}/{service}/Call", tcp.name.to_str());
         let uri = uri.parse().map_err(|_| IdentityError::Malformed("the node's name"))?;
-        let direct = Arc::new(DirectDialer::new(tcp, service, direct_places));
-        let dialer = Dialer { tcp: tcp.speaking(PROTOCOL.to_vec()), direct };
-        Ok(Self { connections: Connections::new(dialer, tcp.clock.clone()), uri })
+        let direct = DirectPool::new(tcp, service, direct_places);
+        let dialer = Dialer { tcp: tcp.speaking(PROTOCOL.to_vec()), direct: direct.clone() };
+        let connections = Connections::new(dialer, tcp.clock.clone());
+        Ok(Self { connections, direct, line: tcp.line.clone(), uri })
     }
 }
 
+#[derive(Clone)]
 struct Dialer {
     tcp: TcpDialer,
-    direct: Arc<DirectDialer>,
+    direct: Arc<DirectPool>,
 }
 
 #[derive(Clone)]
 struct GrpcConnection {
     sender: client::SendRequest<MessageBody>,
-    /// Only that of the connection for short calls is used.
-    direct: Arc<DirectPool>,
+    load: Arc<ConnectionLoad>,
 }
 
 #[async_trait::async_trait]
@@ -136,9 +153,11 @@ impl Dial for Dialer {
                 tracing::debug!(%error, "a connection broke");
             }
         });
-        let direct = DirectPool::new(self.direct.clone(), clock.clone());
-        tokio::spawn(cut_when_silent(socket, round_trip, direct.clone(), clock));
-        Ok(GrpcConnection { sender, direct })
+        tokio::spawn(self.clone().cut_when_silent(socket.clone(), round_trip));
+        Ok(GrpcConnection {
+            sender,
+            load: ConnectionLoad::new(move || socket.traffic().unwrap_or_default()),
+        })
     }
 
     fn is_open(connection: &GrpcConnection) -> bool {
@@ -146,19 +165,15 @@ impl Dial for Dialer {
     }
 }
 
-/// Watches a caller's connection until it has ended. Its silence ends the direct connections too. Any other end leaves their
-/// calls alone, because a node that stops in order lets them finish.
-async fn cut_when_silent(
-    socket: SocketMeter,
-    round_trip: RoundTrip,
-    direct: Arc<DirectPool>,
-    clock: Arc<dyn Clock>,
-) {
-    round_trip.until_silent(&socket, &*clock, || direct.expire()).await;
-    if !socket.is_gone() {
-        tracing::debug!("a silent connection is closed");
-        socket.cut();
-        direct.cut();
+impl Dialer {
+    /// Watches a caller's connection until it has ended.
+    async fn cut_when_silent(self, socket: SocketMeter, round_trip: RoundTrip) {
+        let TcpDialer { line, clock, .. } = &self.tcp;
+        round_trip.until_silent(&socket, line, clock, || self.direct.expire()).await;
+        if !socket.is_gone() {
+            tracing::debug!("a silent connection is closed");
+            socket.cut();
+        }
     }
 }
 
@@ -169,15 +184,18 @@ impl Link for GrpcLink {
     }
 
     async fn open_brief(&self) -> Result<Box<dyn Call>, LinkError> {
-        let GrpcConnection { sender, direct } = self.connections.short().await?;
-        direct.open_if_idle().map_or_else(|| self.begin(sender), Ok)
+        let sender = self.connections.short().await?.sender;
+        self.direct.open_if_idle().map_or_else(|| self.begin(sender), Ok)
     }
 
     async fn open_bulk(&self) -> Result<Box<dyn Call>, LinkError> {
-        match self.connections.short().await?.direct.open().await {
-            Some(call) => Ok(call),
-            None => self.begin(self.connections.bulk().await?.sender),
+        // The pings of this connection keep the line alive while a direct one waits for a client or a drive.
+        self.connections.short().await?;
+        if let Some(call) = self.direct.open().await {
+            return Ok(call);
         }
+        let GrpcConnection { sender, load } = self.connections.bulk().await?;
+        Ok(load.meter(self.begin(sender)?))
     }
 }
 
@@ -190,7 +208,7 @@ impl GrpcLink {
         let request = Request::post(self.uri.clone())
             .header(header::TE, "trailers")
             .header(header::CONTENT_TYPE, CONTENT_TYPE)
-            .body(MessageBody::request(messages))
+            .body(MessageBody::request(messages).over(self.line.clone()))
             .map_err(cut)?;
         let response = connection.send_request(request);
         let incoming = async move {

@@ -26,6 +26,7 @@ mod limits;
 mod link;
 mod listen;
 mod local;
+mod peer_line;
 mod pieces;
 mod quic;
 mod remote;
@@ -34,6 +35,7 @@ mod routes;
 mod serve;
 mod service;
 mod shard_server;
+mod shared_call;
 mod silence;
 mod socket;
 mod succession;
@@ -90,7 +92,13 @@ pub fn link(
     };
     Ok(match address.transport {
         Transport::Grpc => {
-            let tcp = TcpDialer { address, name, config: Arc::new(config), clock };
+            let tcp = TcpDialer {
+                address,
+                name,
+                config: Arc::new(config),
+                clock,
+                line: tls.lines.to(node),
+            };
             Arc::new(grpc::GrpcLink::new(&tcp, service.name(), tls.direct_places.clone())?)
         }
         Transport::Quic => Arc::new(quic::QuicLink::new(address, name, service, config, clock)?),
@@ -122,6 +130,6 @@ fn link_for_joining(
 ) -> Result<Arc<dyn Link>, IdentityError> {
     let name = ServerName::try_from(tls::JOIN_NAME).map_err(identity::unusable)?;
     let config = Arc::new(tls::joiner(authority, clock.clone())?);
-    let tcp = TcpDialer { address, name, config, clock };
+    let tcp = TcpDialer { address, name, config, clock, line: Default::default() };
     Ok(Arc::new(grpc::GrpcLink::new(&tcp, service::JOIN, Arc::new(Semaphore::new(0)))?))
 }

@@ -35,6 +35,10 @@ pub(crate) const PIECE_MIN_BYTES: usize = 32 << 10;
 pub(crate) const DIRECT_CONNECTIONS_MAX: usize = 1024;
 /// Most direct connections to one node. Further bulk shares the connections of gRPC.
 pub(crate) const DIRECT_PER_PEER: usize = 128;
+/// Calls that get a direct connection to a node however narrow the line is.
+pub(crate) const DIRECT_MIN: usize = 2;
+/// One more gets one for each so many bytes that the line has carried in a second.
+pub(crate) const DIRECT_BYTES_PER_SECOND: u64 = 2_000_000;
 /// Brief calls cause no further direct connection to a node that has this many.
 pub(crate) const DIRECT_SPARE_MAX: usize = 8;
 /// A caller closes a direct connection that has been idle for so long.
@@ -60,6 +64,12 @@ pub(crate) const RESPONSE_WINDOW_BYTES: u32 = 8 << 20;
 /// Longest frame of HTTP/2: four frames of a shard and the head of their message. Measured: with the usual 16 KiB each
 /// costs a system call.
 pub(crate) const HTTP2_FRAME_BYTES: u32 = 260 << 10;
+/// Longest frame of a request on a narrow line. Calls take turns frame by frame, so a new one waits for a frame of each.
+pub(crate) const NARROW_FRAME_BYTES: usize = 16 << 10;
+/// A line that has carried fewer bytes in a second is narrow.
+pub(crate) const NARROW_BYTES_PER_SECOND: u64 = 4_000_000;
+/// A transfer that moves fewer bytes within its deadline hangs. Pings stay below this.
+pub(crate) const PROGRESS_MIN_BYTES: u64 = 4 << 10;
 /// Encrypted bytes that may wait for a TCP socket: a frame of HTTP/2 leaves in one system call.
 pub(crate) const TLS_SEND_BYTES: usize = HTTP2_FRAME_BYTES as usize + 1024;
 /// Bytes that one system call reads from a TCP socket. rustls alone reads 4 to 18 KiB.
@@ -70,10 +80,14 @@ pub(crate) const CONNECTION_WINDOW_BYTES: u32 = i32::MAX as u32;
 
 /// A connection is made, with its handshake, within this time or not at all.
 pub(crate) const CONNECT_MAX: Duration = Duration::from_secs(3);
+/// A server waits longer, because a caller's handshake ends first, and its last packets may need several attempts.
+pub(crate) const ACCEPT_MAX: Duration = Duration::from_secs(15);
 /// A ping goes out on every connection that often.
 pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(2);
 /// A connection that shows no life for so long is dead.
 pub(crate) const SILENT_MAX: Duration = Duration::from_secs(5);
+/// That time begins so many seconds later at most, while other connections keep the line to that node busy.
+pub(crate) const STARVED_MAX_SECONDS: u32 = 20;
 /// Over TCP that time grows by this many round trips, which the repetition of lost segments may take.
 pub(crate) const KEEP_ALIVE_ROUND_TRIPS: u32 = 8;
 /// Windows and timeouts follow the round trip up to this one.
@@ -128,8 +142,8 @@ const _: () = assert!(PAGE_MAX * 96 < MESSAGE_MAX_BYTES);
 const _: () =
     assert!((1 + HEARSAY_MAX) * (FACTS_MAX_BYTES + 10 * FACTS_MAX + 64) < GOSSIP_MESSAGE_MAX_BYTES);
 
-/// How long a call may take. When it takes longer, its drive is [`ShardError::Away`](crate::ShardError::Away). A shard on a
-/// direct connection gets the time again if a frame of it was delivered meanwhile.
+/// How long a call may take. When it takes longer, its drive is [`ShardError::Away`](crate::ShardError::Away). A large
+/// transfer gets the time again if it has made progress meanwhile.
 #[derive(Clone, Copy, Debug)]
 pub struct Deadlines {
     /// For a drive's figures: writes wait for those of all drives.

@@ -17,10 +17,9 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt, Shared};
 use parking_lot::Mutex;
 use runtime::Clock;
-use types::limits::FRAME_BYTES;
 
 use crate::landing::FrameLanding;
-use crate::limits::{BULK_CONNECTIONS, CONNECT_MAX};
+use crate::limits::{BULK_CONNECTIONS, CONNECT_MAX, PROGRESS_MIN_BYTES};
 use crate::pieces::Pieces;
 
 /// The way to one node.
@@ -73,7 +72,12 @@ pub trait Call: Send {
         self.receive_pieces().await
     }
 
-    /// Shows how far this side's messages have come; `None` if the call shares its connection.
+    /// Whether a message would now wait behind the bytes of other calls.
+    fn is_queued(&self) -> bool {
+        false
+    }
+
+    /// Shows how far its messages have come, in both directions. A caller's bulk call has that.
     fn delivery(&self) -> Option<DeliveryMeter> {
         None
     }
@@ -88,7 +92,7 @@ pub struct DeliveryMeter {
 }
 
 impl DeliveryMeter {
-    /// Over a count of the bytes that have reached the other machine.
+    /// Over a count of the bytes that have crossed the line.
     pub fn new(delivered_bytes: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
         Self { delivered_bytes: Arc::new(delivered_bytes), seen_bytes: None }
     }
@@ -97,6 +101,11 @@ impl DeliveryMeter {
     pub fn advance(&mut self) -> u64 {
         let now = (self.delivered_bytes)();
         self.seen_bytes.replace(now).map_or(0, |before| now.saturating_sub(before))
+    }
+
+    /// Whether [`Self::advance`] finds more than a trickle.
+    pub fn has_progressed(&mut self) -> bool {
+        self.advance() >= PROGRESS_MIN_BYTES
     }
 }
 
@@ -171,19 +180,19 @@ pub(crate) async fn within<T, E: From<LinkError>>(
     }
 }
 
-/// As [`within`], but the limit starts again as long as `delivery` shows a frame's worth of progress in that time.
+/// As [`within`], but the limit starts again as long as `delivery` shows progress in that time.
 pub(crate) async fn while_delivering<T, E: From<LinkError>>(
     clock: &dyn Clock,
     limit: Duration,
     mut delivery: Option<DeliveryMeter>,
     future: impl Future<Output = Result<T, E>>,
 ) -> Result<T, E> {
-    let mut advance = move || delivery.as_mut().map_or(0, DeliveryMeter::advance);
+    let mut has_progressed = move || delivery.as_mut().is_some_and(DeliveryMeter::has_progressed);
     let stalled = async {
-        advance();
+        has_progressed();
         loop {
             clock.sleep(limit).await;
-            if advance() < FRAME_BYTES as u64 {
+            if !has_progressed() {
                 return;
             }
         }

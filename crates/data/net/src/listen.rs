@@ -216,7 +216,8 @@ mod tests {
         let service = Service::Cluster.name();
         let link = |name, service| {
             let config = Arc::new(config.clone());
-            let tcp = TcpDialer { address: grpc.clone(), name, config, clock: clock.clone() };
+            let line = Default::default();
+            let tcp = TcpDialer { address: grpc.clone(), name, config, clock: clock.clone(), line };
             GrpcLink::new(&tcp, service, tls.direct_places.clone())
         };
         let refused = heard(&link(name.clone(), service).expect("a link")).await;

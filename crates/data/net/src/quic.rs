@@ -25,7 +25,7 @@ use tokio::task::JoinSet;
 use crate::address::NodeAddress;
 use crate::identity::{IdentityError, unusable};
 use crate::limits::{
-    CONNECT_MAX, CONNECTION_WINDOW_BYTES, DATAGRAM_MAX_BYTES, HANDSHAKES_MAX, KEEP_ALIVE,
+    ACCEPT_MAX, CONNECTION_WINDOW_BYTES, DATAGRAM_MAX_BYTES, HANDSHAKES_MAX, KEEP_ALIVE,
     MESSAGE_MAX_BYTES, REQUEST_WINDOW_BYTES, RESPONSE_WINDOW_BYTES, SILENT_MAX,
     SOCKET_BUFFER_BYTES,
 };
@@ -36,7 +36,9 @@ use crate::listen::Serving;
 use crate::roster::Caller;
 use crate::serve::{Answerer, Server};
 use crate::service::Service;
+use crate::shared_call::ConnectionLoad;
 use crate::silence::until_silent;
+use crate::socket::Traffic;
 use crate::tls::Tls;
 
 /// Why a server ends a stream on which a call was to begin. Dropped calls end with 0.
@@ -94,6 +96,7 @@ impl Dialer {
 #[derive(Clone)]
 struct Dialed {
     connection: Connection,
+    load: Arc<ConnectionLoad>,
     /// The task of [`close_when_silent`]. It ends with the last clone, because it would keep the connection open.
     _watch: Arc<JoinSet<()>>,
 }
@@ -125,7 +128,14 @@ impl Dial for Dialer {
         let clock = self.clock.clone();
         let mut watch = JoinSet::new();
         watch.spawn(async move { close_when_silent(&watched, &*clock).await });
-        Ok(Dialed { connection, _watch: Arc::new(watch) })
+        let counted = connection.clone();
+        let load = ConnectionLoad::new(move || {
+            let stats = counted.stats();
+            let delivered = stats.udp_tx.bytes.saturating_sub(stats.path.lost_bytes);
+            // QUIC's calls take turns packet by packet, so none waits behind a backlog.
+            Traffic { received: stats.udp_rx.bytes, delivered, backlog: 0 }
+        });
+        Ok(Dialed { connection, load, _watch: Arc::new(watch) })
     }
 
     fn is_open(dialed: &Dialed) -> bool {
@@ -140,7 +150,8 @@ impl Link for QuicLink {
     }
 
     async fn open_bulk(&self) -> Result<Box<dyn Call>, LinkError> {
-        begin(&self.connections.bulk().await?.connection).await
+        let dialed = self.connections.bulk().await?;
+        Ok(dialed.load.meter(begin(&dialed.connection).await?))
     }
 }
 
@@ -303,7 +314,7 @@ async fn connection(
     serving: Serving,
 ) -> Result<(), LinkError> {
     let connected = async { incoming.await.map_err(cut) };
-    let connection = within(&*serving.clock, CONNECT_MAX, connected).await?;
+    let connection = within(&*serving.clock, ACCEPT_MAX, connected).await?;
     drop(handshake);
     let caller =
         caller(&connection, &serving).ok_or_else(|| cut("the certificate names no node"))?;

@@ -86,24 +86,19 @@ impl RemoteTransport {
         pool: &FramePool,
     ) -> Result<FrameRun, Failure> {
         let read = Operation::Read(Read { id: Some(id.into()), first, count });
+        let limit = self.deadlines.transfer;
         if count <= 1 {
             let question = vec![wire::pack(&Request::new(drive, read))];
-            return match ask_bundled(&self.reads, question, 1).await? {
+            return match within(&*self.clock, limit, ask_bundled(&self.reads, question, 1)).await? {
                 (Answer::Done(_), frames) => Ok(frames),
                 _ => Err(UNEXPECTED.into()),
             };
         }
-        let mut call = self.begin(drive, read, u64::from(count) * FRAME_BYTES as u64).await?;
+        let begun = self.begin(drive, read, u64::from(count) * FRAME_BYTES as u64);
+        let mut call = within(&*self.clock, limit, begun).await?;
         call.finish();
-        let mut landing = FrameLanding::pooled(pool.clone());
-        let mut run = no_frames();
-        loop {
-            match reply_in(call.receive_frames(&mut landing).await?)? {
-                (Answer::Frames(heads), payloads) => extend(&mut run, heads, payloads)?,
-                (Answer::Done(_), _) => return Ok(run),
-                _ => return Err(UNEXPECTED.into()),
-            }
-        }
+        let delivery = call.delivery();
+        while_delivering(&*self.clock, limit, delivery, receive_run(&mut *call, pool)).await
     }
 
     async fn begin_shard(
@@ -121,7 +116,8 @@ impl RemoteTransport {
             clock: self.clock.clone(),
             deadlines: self.deadlines,
         };
-        if header.payload_len >= SHARD_FILE_MIN_BYTES {
+        // On a narrow line a queued request may take a minute. The first write then waits for the answer, and shows progress.
+        if header.payload_len >= SHARD_FILE_MIN_BYTES && !writer.call.is_queued() {
             writer.created().await?;
         }
         Ok(writer)
@@ -175,20 +171,37 @@ impl RemoteTransport {
     }
 }
 
-/// `exchange` within `limit`, and once more when the node knows nothing of it: a connection that breaks is noticed by the
-/// call that comes next.
+/// `exchange`, and once more when the node knows nothing of it: a connection that breaks is noticed by the call that comes
+/// next.
+async fn twice<T, F: Future<Output = Result<T, Failure>>>(
+    exchange: impl Fn() -> F,
+) -> Result<T, Failure> {
+    match exchange().await {
+        Err(Failure::Link(LinkError::Unreached(_))) => exchange().await,
+        done => done,
+    }
+}
+
+/// The same, with a `limit` for both attempts.
 async fn twice_within<T, F: Future<Output = Result<T, Failure>>>(
     clock: &dyn Clock,
     limit: Duration,
     exchange: impl Fn() -> F,
 ) -> Result<T, Failure> {
-    let again = async {
-        match exchange().await {
-            Err(Failure::Link(LinkError::Unreached(_))) => exchange().await,
-            done => done,
+    within(clock, limit, twice(exchange)).await
+}
+
+/// The frames that answer a read.
+async fn receive_run(call: &mut dyn Call, pool: &FramePool) -> Result<FrameRun, Failure> {
+    let mut landing = FrameLanding::pooled(pool.clone());
+    let mut run = no_frames();
+    loop {
+        match reply_in(call.receive_frames(&mut landing).await?)? {
+            (Answer::Frames(heads), payloads) => extend(&mut run, heads, payloads)?,
+            (Answer::Done(_), _) => return Ok(run),
+            _ => return Err(UNEXPECTED.into()),
         }
-    };
-    within(clock, limit, again).await
+    }
 }
 
 fn no_frames() -> FrameRun {
@@ -259,6 +272,10 @@ fn heard(drive: DriveId) -> impl FnOnce(Failure) -> ShardError {
 
 #[async_trait::async_trait]
 impl ShardTransport for RemoteTransport {
+    fn watches_reads(&self, _: DriveId) -> bool {
+        true
+    }
+
     async fn create(
         &self,
         drive: DriveId,
@@ -292,8 +309,7 @@ impl ShardTransport for RemoteTransport {
         count: u32,
         pool: &FramePool,
     ) -> Result<FrameRun, ShardError> {
-        let frames = || self.frames(drive, id, first, count, pool);
-        twice_within(&*self.clock, self.deadlines.transfer, frames).await.map_err(heard(drive))
+        twice(|| self.frames(drive, id, first, count, pool)).await.map_err(heard(drive))
     }
 
     async fn header(&self, drive: DriveId, id: ShardId) -> Result<ShardHeader, ShardError> {
@@ -436,7 +452,9 @@ impl RemoteWriter {
     /// Waits for the node's first answer, unless that has come.
     async fn created(&mut self) -> Result<(), Failure> {
         if !self.is_created {
-            within(&*self.clock, self.deadlines.ask, done(&mut *self.call)).await?;
+            let delivery = self.call.delivery();
+            let answered = done(&mut *self.call);
+            while_delivering(&*self.clock, self.deadlines.ask, delivery, answered).await?;
             self.is_created = true;
         }
         Ok(())

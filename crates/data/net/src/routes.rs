@@ -58,6 +58,10 @@ impl ShardTransport for Routes {
         !self.table.read().drives.contains_key(&drive)
     }
 
+    fn watches_reads(&self, drive: DriveId) -> bool {
+        self.to(drive).is_ok_and(|carrier| carrier.watches_reads(drive))
+    }
+
     async fn create(
         &self,
         drive: DriveId,

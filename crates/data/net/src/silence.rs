@@ -13,10 +13,10 @@ use runtime::Clock;
 
 use crate::socket::Traffic;
 
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+pub(crate) const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// A ping can wait for long only behind more bytes than this. The kernel of a paused process still acknowledges a few, so
 /// the delivery of a shorter backlog proves nothing.
-const BACKLOG_MIN_BYTES: u64 = 16 << 10;
+pub(crate) const BACKLOG_MIN_BYTES: u64 = 16 << 10;
 
 /// Returns when `has_progressed`, which it calls every second, has said no for `limit`. It counts looks and not time, so a
 /// pause of this process is one look.

@@ -27,6 +27,13 @@ pub(crate) struct Traffic {
     pub(crate) backlog: u64,
 }
 
+impl Traffic {
+    /// In both directions.
+    pub(crate) fn moved_bytes(self) -> u64 {
+        self.received + self.delivered
+    }
+}
+
 struct SocketState {
     /// `None` after [`SocketMeter::cut`].
     tcp: Option<TcpStream>,

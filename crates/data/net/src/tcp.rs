@@ -14,6 +14,7 @@ use tokio_rustls::client::TlsStream;
 use crate::address::NodeAddress;
 use crate::limits::{TLS_RECEIVE_BYTES, TLS_SEND_BYTES};
 use crate::link::{LinkError, unreached};
+use crate::peer_line::PeerLine;
 use crate::socket::MeteredSocket;
 
 /// A socket as TLS reads it.
@@ -30,6 +31,7 @@ pub(crate) struct TcpDialer {
     pub(crate) name: ServerName<'static>,
     pub(crate) config: Arc<ClientConfig>,
     pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) line: PeerLine,
 }
 
 impl TcpDialer {

@@ -33,6 +33,7 @@ use types::NodeId;
 use crate::ciphers::FastCipher;
 use crate::fingerprint::Fingerprint;
 use crate::identity::{Identity, IdentityError, Validity, node_of, unusable};
+use crate::peer_line::PeerLines;
 use crate::roster::{Members, PeerCertificate, Roster};
 
 /// The name that a host asks for which wants to join. No node has it.
@@ -54,6 +55,8 @@ pub struct Tls {
     pub(crate) joining: Arc<ServerConfig>,
     /// The direct connections that all links of this node may still make.
     pub(crate) direct_places: Arc<Semaphore>,
+    /// Shared by its links and its listener.
+    pub(crate) lines: PeerLines,
 }
 
 impl Tls {
@@ -98,6 +101,7 @@ impl Tls {
             notifying: calling(Arc::new(AnyNode { authority: None, provider: provider.clone() }))?,
             joining: Arc::new(joining),
             direct_places: Arc::new(Semaphore::new(crate::direct::affordable_connections())),
+            lines: PeerLines::default(),
             own,
         })
     }

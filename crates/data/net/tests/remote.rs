@@ -504,18 +504,37 @@ async fn large_shards_in_a_row_share_one_direct_connection() {
     assert!((2..=4).contains(&line.connections()), "{} connections", line.connections());
 }
 
-/// The four shards need longer than a silent connection lives, and several times their deadline.
-#[tokio::test]
-async fn a_busy_narrow_line_carries_its_shards() {
-    let pair = Pair::new(Way::Direct);
+/// The shards need longer than a silent connection lives, and several times their deadline.
+async fn a_busy_narrow_line_carries_its_shards(way: Way) {
+    let pair = Pair::new(way);
     let listener = pair.serve(store()).await;
     let line = Line::to(listener.address(), Some(1_000_000));
-    let limit = Duration::from_secs(3);
+    let limit = Duration::from_secs(4);
     let deadlines = Deadlines { transfer: limit, commit: limit, ..Deadlines::default() };
     let carrier = &pair.carrier(line.port, deadlines);
-    let writes = (1..=4).map(|sequence| write_whole(carrier, DRIVE, header(sequence, 36)));
-    assert_eq!(futures::future::join_all(writes).await, vec![Ok(()); 4]);
-    assert_eq!(line.connections(), 5);
+    let headers: Vec<_> = (1..=10).map(|sequence| header(sequence, 14)).collect();
+    let writes = headers.iter().map(|header| write_whole(carrier, DRIVE, *header));
+    assert_eq!(futures::future::join_all(writes).await, vec![Ok(()); 10]);
+    let reads = headers.iter().map(|header| carrier.read(DRIVE, header.id, 0, 14));
+    for (read, header) in futures::future::join_all(reads).await.into_iter().zip(&headers) {
+        assert!(read == Ok(frames(header, 0..14)), "{:?}", read.err());
+    }
+    // Five are those of gRPC. Each further one would take a part of the line from Raft and gossip.
+    assert!(line.connections() <= 9, "{} connections", line.connections());
+}
+
+#[tokio::test]
+async fn a_server_drops_the_shard_of_a_silent_caller() {
+    let pair = Pair::new(Way::Direct);
+    let probe = Arc::new(Probe::new(Mode::Silent));
+    let listener = pair.serve(probe.clone()).await;
+    let line = Line::to(listener.address(), None);
+    let carrier = pair.carrier(line.port, Deadlines { ask: DAY, ..Deadlines::default() });
+    let _ = tokio::join!(carrier.create(DRIVE, header(1, 64)), async {
+        probe.begun().await;
+        line.fall_silent();
+    });
+    assert!(runtime::timeout(&*clock(), Duration::from_secs(60), probe.dropped()).await.is_some());
 }
 
 #[tokio::test]
@@ -554,6 +573,9 @@ macro_rules! over_each {
         over!(quic, super::Way::Quic, $tests);
     };
 }
+
+over!(narrow_direct, super::Way::Direct, [a_busy_narrow_line_carries_its_shards]);
+over!(narrow_grpc, super::Way::Grpc, [a_busy_narrow_line_carries_its_shards]);
 
 over_each!([
     conforms,

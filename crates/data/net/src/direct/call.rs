@@ -240,7 +240,7 @@ impl Call for DirectCall {
 
     fn delivery(&self) -> Option<DeliveryMeter> {
         let meter = self.meter.clone();
-        Some(DeliveryMeter::new(move || meter.traffic().map_or(0, |traffic| traffic.delivered)))
+        Some(DeliveryMeter::new(move || meter.traffic().unwrap_or_default().moved_bytes()))
     }
 }
 

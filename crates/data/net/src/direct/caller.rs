@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use parking_lot::Mutex;
-use runtime::Clock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::call::{CallSide, DirectCall, DirectConnection};
@@ -13,34 +12,14 @@ use crate::limits::{
     CONNECT_MAX, DIRECT_IDLE_MAX, DIRECT_PAUSE, DIRECT_PER_PEER, DIRECT_SPARE_MAX, WIND_UP_MAX,
 };
 use crate::link::{Call, LinkError, unreached, within};
-use crate::socket::SocketMeter;
+use crate::peer_line::SocketKind;
 use crate::tcp::TcpDialer;
 
-/// Makes direct connections to one service of a node.
-pub(crate) struct DirectDialer {
+/// The direct connections to one service of a node.
+pub(crate) struct DirectPool {
     tcp: TcpDialer,
     /// The connections that this process may still make, to all nodes.
     places: Arc<Semaphore>,
-}
-
-impl DirectDialer {
-    pub(crate) fn new(tcp: &TcpDialer, service: &str, places: Arc<Semaphore>) -> Self {
-        Self { tcp: tcp.speaking(super::protocol_of(service)), places }
-    }
-
-    async fn dial(&self, place: OwnedSemaphorePermit) -> Result<Box<DirectConnection>, LinkError> {
-        let socket = self.tcp.connect().await?;
-        super::probe_when_idle(&socket).map_err(unreached)?;
-        // The unsent bytes of a call that was given up must not occupy a narrow line.
-        socket.set_zero_linger().map_err(unreached)?;
-        Ok(DirectConnection::new(self.tcp.shake_hands(socket).await?, place))
-    }
-}
-
-/// The direct connections that stand and fall with one gRPC connection.
-pub(crate) struct DirectPool {
-    dialer: Arc<DirectDialer>,
-    clock: Arc<dyn Clock>,
     state: Mutex<PoolState>,
 }
 
@@ -48,12 +27,11 @@ pub(crate) struct DirectPool {
 struct PoolState {
     /// The most recently used is last. Calls take that one, so that the connections of a burst expire.
     idle: Vec<IdleConnection>,
-    /// Of all connections, idle or not.
-    sockets: Vec<SocketMeter>,
+    /// The connections that have a call.
+    lent: usize,
     dialing: usize,
     /// No handshake begins before this time, on the monotonic clock.
     paused_until: Duration,
-    is_cut: bool,
 }
 
 struct IdleConnection {
@@ -62,8 +40,9 @@ struct IdleConnection {
 }
 
 impl DirectPool {
-    pub(crate) fn new(dialer: Arc<DirectDialer>, clock: Arc<dyn Clock>) -> Arc<Self> {
-        Arc::new(Self { dialer, clock, state: Mutex::default() })
+    pub(crate) fn new(tcp: &TcpDialer, service: &str, places: Arc<Semaphore>) -> Arc<Self> {
+        let tcp = tcp.speaking(super::protocol_of(service));
+        Arc::new(Self { tcp, places, state: Mutex::default() })
     }
 
     /// A call on an idle connection, or else on a new one. `None` if none can be made now.
@@ -86,21 +65,19 @@ impl DirectPool {
 
     /// Closes the connections that have been idle for long.
     pub(crate) fn expire(&self) {
-        let now = self.clock.monotonic();
+        let now = self.tcp.clock.monotonic();
         self.state.lock().idle.retain(|idle| now < idle.since + DIRECT_IDLE_MAX);
     }
 
-    /// Ends all connections and their calls, because the node is silent.
-    pub(crate) fn cut(&self) {
-        let mut state = self.state.lock();
-        state.is_cut = true;
-        state.idle.clear();
-        state.sockets.iter().for_each(SocketMeter::cut);
-    }
-
     fn take_idle(&self) -> Option<Box<DirectConnection>> {
+        let calls_max = self.tcp.line.direct_calls_max();
         loop {
-            let mut connection = self.state.lock().idle.pop()?.connection;
+            let mut state = self.state.lock();
+            if state.lent >= calls_max {
+                return None;
+            }
+            let mut connection = state.idle.pop()?.connection;
+            drop(state);
             if connection.is_quiet() {
                 return Some(connection);
             }
@@ -108,26 +85,26 @@ impl DirectPool {
     }
 
     fn keep(&self, connection: Box<DirectConnection>) {
-        let since = self.clock.monotonic();
+        let since = self.tcp.clock.monotonic();
         self.state.lock().idle.push(IdleConnection { connection, since });
     }
 
-    /// Begins a handshake, unless there are `most` connections. It runs in a task of its own, so that its connection serves a
+    /// Begins a handshake, unless `most` connections are in use, or as many as the line carries. It runs in a task of its own, so that its connection serves a
     /// later call if this caller gives up.
     fn dial(self: &Arc<Self>, most: usize) -> Option<oneshot::Receiver<Box<DirectConnection>>> {
+        let most = most.min(self.tcp.line.direct_calls_max());
         let mut state = self.state.lock();
-        state.sockets.retain(|socket| !socket.is_gone());
-        let is_paused = state.is_cut || self.clock.monotonic() < state.paused_until;
-        if is_paused || state.sockets.len() + state.dialing >= most {
+        let is_paused = self.tcp.clock.monotonic() < state.paused_until;
+        if is_paused || state.lent + state.dialing >= most {
             return None;
         }
-        let place = self.dialer.places.clone().try_acquire_owned().ok()?;
+        let place = self.places.clone().try_acquire_owned().ok()?;
         state.dialing += 1;
         drop(state);
         let (caller, dialed) = oneshot::channel();
         let pool = self.clone();
         tokio::spawn(async move {
-            let dialed = within(&*pool.clock, CONNECT_MAX, pool.dialer.dial(place)).await;
+            let dialed = within(&*pool.tcp.clock, CONNECT_MAX, pool.connect(place)).await;
             if let Some(connection) = pool.adopt(dialed)
                 && let Err(unwanted) = caller.send(connection)
             {
@@ -137,6 +114,19 @@ impl DirectPool {
         Some(dialed)
     }
 
+    async fn connect(
+        &self,
+        place: OwnedSemaphorePermit,
+    ) -> Result<Box<DirectConnection>, LinkError> {
+        let socket = self.tcp.connect().await?;
+        super::probe_when_idle(&socket).map_err(unreached)?;
+        // The unsent bytes of a call that was given up must not occupy a narrow line.
+        socket.set_zero_linger().map_err(unreached)?;
+        let connection = DirectConnection::new(self.tcp.shake_hands(socket).await?, place);
+        self.tcp.line.add(connection.meter(), SocketKind::Direct, &self.tcp.clock);
+        Ok(connection)
+    }
+
     fn adopt(
         &self,
         dialed: Result<Box<DirectConnection>, LinkError>,
@@ -144,13 +134,9 @@ impl DirectPool {
         let mut state = self.state.lock();
         state.dialing -= 1;
         match dialed {
-            Ok(_) if state.is_cut => None,
-            Ok(connection) => {
-                state.sockets.push(connection.meter());
-                Some(connection)
-            }
+            Ok(connection) => Some(connection),
             Err(error) => {
-                state.paused_until = self.clock.monotonic() + DIRECT_PAUSE;
+                state.paused_until = self.tcp.clock.monotonic() + DIRECT_PAUSE;
                 drop(state);
                 tracing::debug!(%error, "no direct connection; shards travel over gRPC");
                 None
@@ -159,6 +145,7 @@ impl DirectPool {
     }
 
     fn begin(self: &Arc<Self>, connection: Box<DirectConnection>) -> Box<dyn Call> {
+        self.state.lock().lent += 1;
         let pool = self.clone();
         DirectCall::begin(connection, CallSide::Caller, |connection| pool.take_back(connection))
     }
@@ -166,6 +153,7 @@ impl DirectPool {
     /// Closing a connection tells the server that its call was given up. But if the caller has said all, the rest of the answer
     /// gets a moment to arrive: readers often drop a late read, and a handshake costs more than its frames.
     fn take_back(self: Arc<Self>, mut connection: Box<DirectConnection>) {
+        self.state.lock().lent -= 1;
         if !connection.has_finished() {
             return;
         }
@@ -176,7 +164,7 @@ impl DirectPool {
         }
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
         runtime.spawn(async move {
-            if within(&*self.clock, WIND_UP_MAX, connection.wind_up()).await.is_ok() {
+            if within(&*self.tcp.clock, WIND_UP_MAX, connection.wind_up()).await.is_ok() {
                 self.keep(connection);
             }
         });

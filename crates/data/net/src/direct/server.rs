@@ -7,6 +7,7 @@ use super::call::{CallSide, DirectCall, DirectConnection};
 use crate::limits::{HANG_UP_LOOK_EVERY, WIND_UP_MAX};
 use crate::link::{LinkError, cut, within};
 use crate::listen::Serving;
+use crate::peer_line::{PeerLine, SocketKind};
 use crate::roster::Caller;
 use crate::serve::Answerer;
 use crate::service::Service;
@@ -18,10 +19,12 @@ pub(crate) async fn serve(
     place: OwnedSemaphorePermit,
     caller: &Caller,
     service: Service,
+    line: &PeerLine,
     serving: &Serving,
 ) -> Result<(), LinkError> {
     stream.get_ref().0.get_ref().configure(super::probe_when_idle).map_err(cut)?;
     let mut connection = DirectConnection::new(stream, place);
+    line.add(connection.meter(), SocketKind::Direct, &serving.clock);
     let clock = &*serving.clock;
     let mut closing = std::pin::pin!(serving.closing());
     loop {

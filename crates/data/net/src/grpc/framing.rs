@@ -5,7 +5,8 @@
 //! response   messages, then the trailer `grpc-status: 0`; or only headers with another status
 //! ```
 //!
-//! A sender ends each frame of HTTP/2 with a whole piece, so the receiver finds each frame of a shard in one buffer.
+//! A sender ends each frame of HTTP/2 with a whole piece, so the receiver finds each frame of a shard in one buffer. Only
+//! requests on a narrow line have shorter frames.
 
 use std::convert::Infallible;
 use std::error::Error;
@@ -20,8 +21,9 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::why;
-use crate::limits::{BULK_MIN_BYTES, HTTP2_FRAME_BYTES, MESSAGE_MAX_BYTES};
+use crate::limits::{BULK_MIN_BYTES, HTTP2_FRAME_BYTES, MESSAGE_MAX_BYTES, NARROW_FRAME_BYTES};
 use crate::link::{LinkError, Message, cut};
+use crate::peer_line::PeerLine;
 use crate::pieces::Pieces;
 
 /// The header or trailer with the outcome of a call.
@@ -37,6 +39,7 @@ pub(super) struct MessageBody {
     /// The rest of the current message.
     unsent: Pieces,
     trailers: Option<HeaderMap>,
+    line: Option<PeerLine>,
     /// hyper drops a response when the peer has dropped the call, which ends this task.
     _answering: Option<JoinSet<()>>,
 }
@@ -44,6 +47,11 @@ pub(super) struct MessageBody {
 impl MessageBody {
     pub(super) fn request(messages: mpsc::Receiver<Message>) -> Self {
         Self { messages: Some(messages), ..Self::default() }
+    }
+
+    /// The same body, with short frames while `line` is narrow.
+    pub(super) fn over(self, line: PeerLine) -> Self {
+        Self { line: Some(line), ..self }
     }
 
     /// The body for the `messages` that the task in `answering` sends.
@@ -68,7 +76,12 @@ impl Body for MessageBody {
             };
             self.unsent = encode(message);
         }
-        Poll::Ready(Some(Ok(Frame::data(self.unsent.split_whole(HTTP2_FRAME_BYTES as usize)))))
+        let is_long = self.unsent.remaining() > NARROW_FRAME_BYTES;
+        let data = match is_long && self.line.as_ref().is_some_and(PeerLine::is_narrow) {
+            true => self.unsent.split_to(NARROW_FRAME_BYTES),
+            false => self.unsent.split_whole(HTTP2_FRAME_BYTES as usize),
+        };
+        Poll::Ready(Some(Ok(Frame::data(data))))
     }
 
     fn is_end_stream(&self) -> bool {

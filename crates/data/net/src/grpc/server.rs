@@ -22,6 +22,7 @@ use crate::limits::{
 };
 use crate::link::{Call, LinkError, Refusal, cut};
 use crate::listen::Serving;
+use crate::peer_line::PeerLine;
 use crate::roster::Caller;
 use crate::service::{JOIN, Service};
 use crate::socket::SocketMeter;
@@ -32,6 +33,7 @@ pub(crate) async fn serve(
     stream: TlsStream<BufferedSocket>,
     round_trip: RoundTrip,
     caller: &Caller,
+    line: &PeerLine,
     serving: &Serving,
 ) -> Result<(), LinkError> {
     let service = service_fn(|request: Request<hyper::body::Incoming>| {
@@ -50,7 +52,7 @@ pub(crate) async fn serve(
         .max_local_error_reset_streams(None);
     let socket = stream.get_ref().0.get_ref().meter();
     let connection = http.serve_connection(TokioIo::new(stream), service);
-    to_its_end(connection, &socket, round_trip, serving).await
+    to_its_end(connection, &socket, round_trip, line, serving).await
 }
 
 /// Answers a host that wants to join. Nothing else is answered here, little is read and time is short.
@@ -72,8 +74,10 @@ pub(crate) async fn join(
         .max_concurrent_streams(1);
     let socket = stream.get_ref().0.get_ref().meter();
     let connection = http.serve_connection(TokioIo::new(stream), service);
+    // A host that is no node yet has no other connection.
+    let line = PeerLine::default();
     tokio::select! {
-        ended = to_its_end(connection, &socket, round_trip, serving) => ended,
+        ended = to_its_end(connection, &socket, round_trip, &line, serving) => ended,
         () = serving.clock.sleep(JOIN_MAX) => Err(cut("a host took too long to join")),
     }
 }
@@ -88,6 +92,7 @@ async fn to_its_end(
     connection: impl GracefulConnection<Error = hyper::Error>,
     socket: &SocketMeter,
     round_trip: RoundTrip,
+    line: &PeerLine,
     serving: &Serving,
 ) -> Result<(), LinkError> {
     let served = async {
@@ -101,7 +106,7 @@ async fn to_its_end(
     tokio::select! {
         biased;
         ended = served => ended.map_err(|error| cut(why(&error))),
-        () = round_trip.until_silent(socket, &*serving.clock, || {}) => Err(cut("nothing arrives")),
+        () = round_trip.until_silent(socket, line, &serving.clock, || {}) => Err(cut("nothing arrives")),
     }
 }
 

@@ -11,7 +11,6 @@ use object_records::upload::Upload;
 use types::limits;
 
 use crate::engine::Engine;
-use crate::error::Failure;
 use crate::model::DeclaredDigests;
 use crate::sealing::EncryptionRequest;
 
@@ -35,34 +34,26 @@ pub(crate) fn copy_needs_md5(source: &Object, encryption: &EncryptionRequest) ->
         && !matches!(encryption, EncryptionRequest::Customer(_))
 }
 
+/// Whether a client's PUT gets a random ETag from format 5 on.
+pub(crate) fn suits_put(
+    encryption: &EncryptionRequest,
+    len: u64,
+    declared: &DeclaredDigests,
+) -> bool {
+    matches!(encryption, EncryptionRequest::Customer(_))
+        && declared.checksum.is_some()
+        && is_md5_optional(len, declared)
+}
+
+/// The same for a part.
+pub(crate) fn suits_part(upload: &Upload, len: u64, declared: &DeclaredDigests) -> bool {
+    has_customer_key(upload.seal.as_ref())
+        && upload.checksum.is_some()
+        && upload.replica.is_none()
+        && is_md5_optional(len, declared)
+}
+
 impl Engine {
-    /// Whether a client's PUT gets a random ETag.
-    pub(crate) async fn put_skips_md5(
-        &self,
-        encryption: &EncryptionRequest,
-        len: u64,
-        declared: &DeclaredDigests,
-    ) -> Result<bool, Failure> {
-        Ok(matches!(encryption, EncryptionRequest::Customer(_))
-            && declared.checksum.is_some()
-            && is_md5_optional(len, declared)
-            && self.has_format_5().await?)
-    }
-
-    /// The same for a part.
-    pub(crate) async fn part_skips_md5(
-        &self,
-        upload: &Upload,
-        len: u64,
-        declared: &DeclaredDigests,
-    ) -> Result<bool, Failure> {
-        Ok(has_customer_key(upload.seal.as_ref())
-            && upload.checksum.is_some()
-            && upload.replica.is_none()
-            && is_md5_optional(len, declared)
-            && self.has_format_5().await?)
-    }
-
     /// Takes the place of a skipped MD5. It is not derived from the checksum, because a CRC does not tell two uploads of a
     /// part apart.
     pub(crate) fn random_etag(&self) -> [u8; 16] {

@@ -15,6 +15,7 @@ use types::{StorageClass, limits};
 use std::sync::atomic::Ordering;
 
 use crate::bodies::intake::{BodyTarget, Taken, take_written};
+use crate::bodies::opaque_etag;
 use crate::engine::Engine;
 use crate::error::{Failure, PutError};
 use crate::metadata::bucket_settings::BucketState;
@@ -222,7 +223,8 @@ impl Engine {
                 }
             }
         }
-        if !is_replica && self.put_skips_md5(&terms.encryption, len, &digests).await? {
+        let may_skip_md5 = !is_replica && opaque_etag::suits_put(&terms.encryption, len, &digests);
+        if may_skip_md5 && self.has_format_5().await? {
             return Ok(self.take_without_md5(to, len, stream, digests, None).await?);
         }
         Ok(self.take_body(to, len, stream, digests, None).await?)

@@ -15,6 +15,7 @@ use types::{PartNumber, limits};
 
 use super::UploadPlace;
 use crate::bodies::intake::{BodyTarget, Taken};
+use crate::bodies::opaque_etag;
 use crate::engine::Engine;
 use crate::error::{Failure, UploadError};
 use crate::metadata::bucket_settings::BucketState;
@@ -76,7 +77,8 @@ impl Engine {
         let algorithm = algorithm_for(&upload, &declared)?;
         self.admit_part(&place, number, len).await?;
         let to = BodyTarget { home: place.home, asked: upload.asked, key: key.as_ref() };
-        let taken = match self.part_skips_md5(&upload, len, &declared).await? {
+        let may_skip_md5 = opaque_etag::suits_part(&upload, len, &declared);
+        let taken = match may_skip_md5 && self.has_format_5().await? {
             true => self.take_without_md5(to, len, body, declared, algorithm).await?,
             false => self.take_body(to, len, body, declared, algorithm).await?,
         };
