@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_deadline_starts_again_while_frames_are_delivered() {
+    async fn a_deadline_starts_again_while_bytes_are_delivered() {
         let clock = SimClock::default();
         let limit = Duration::from_secs(30);
         let delivered = Arc::new(AtomicUsize::new(1 << 30));
@@ -350,9 +350,9 @@ mod tests {
         let meter = DeliveryMeter::new(move || count.load(Ordering::Relaxed) as u64);
         let never = std::future::pending::<Result<(), LinkError>>();
         let mut waiting = std::pin::pin!(while_delivering(&clock, limit, Some(meter), never));
-        for bytes in [FRAME_BYTES, FRAME_BYTES, FRAME_BYTES - 1] {
+        for bytes in [PROGRESS_MIN_BYTES, PROGRESS_MIN_BYTES, PROGRESS_MIN_BYTES - 1] {
             assert!(futures::poll!(&mut waiting).is_pending());
-            delivered.fetch_add(bytes, Ordering::Relaxed);
+            delivered.fetch_add(bytes as usize, Ordering::Relaxed);
             clock.advance(limit);
         }
         assert_eq!(waiting.now_or_never(), Some(Err(LinkError::Silent)));
