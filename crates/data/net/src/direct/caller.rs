@@ -89,8 +89,8 @@ impl DirectPool {
         self.state.lock().idle.push(IdleConnection { connection, since });
     }
 
-    /// Begins a handshake, unless `most` connections are in use, or as many as the line carries. It runs in a task of its own, so that its connection serves a
-    /// later call if this caller gives up.
+    /// Begins a handshake, unless `most` connections are in use, or as many as the line carries. It runs in a task of its own,
+    /// so that its connection serves a later call if this caller gives up.
     fn dial(self: &Arc<Self>, most: usize) -> Option<oneshot::Receiver<Box<DirectConnection>>> {
         let most = most.min(self.tcp.line.direct_calls_max());
         let mut state = self.state.lock();

@@ -178,6 +178,24 @@ class Refill(Sites):
 
 
 class Restore(Sites):
+    def test_a_copy_that_shares_parts_is_proven_by_its_checksum_of_all_bytes(self) -> None:
+        there = self.second_site()
+        self.here.replicate(BUCKET, f"{there.endpoint}/{BUCKET}", "--prefix=in/")
+        self.here.catch_up(BUCKET)
+        self.here.back_up()
+        # A smaller copy would be joined into one part.
+        parts = [data(PART_MIN)] * 13
+        put_in_parts(self.s3, BUCKET, "source", parts)
+        copy = self.s3.copy_object(Bucket=BUCKET, Key="in/copy", CopySource=f"{BUCKET}/source", ChecksumAlgorithm="SHA256")
+        self.assertIn("-13", copy["CopyObjectResult"]["ETag"])
+        self.written["in/copy", copy["VersionId"]] = b"".join(parts)
+        self.here.catch_up(BUCKET)
+
+        self.here.burn()
+        self.here.restore()
+        self.here.ask("replicate", "fetch", BUCKET)
+        self.assertEqual(self.unreadable(), [])
+
     def test_a_link_is_unverified_and_later_versions_return_only_on_request(self) -> None:
         there = self.second_site()
         line = Line(there.endpoint)
