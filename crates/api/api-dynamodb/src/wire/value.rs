@@ -318,7 +318,7 @@ impl<'de> Visitor<'de> for RawVisitor {
 pub(crate) type Text = serde_json::Result<Box<RawValue>>;
 
 /// The text of an item.
-#[allow(unsafe_code, reason = "`to_raw_value` parses its own output, a tenth of a Query's time")]
+#[allow(unsafe_code, reason = "`to_raw_value` parses its own output, for each item of a Query")]
 pub(crate) fn text(item: &Item) -> Text {
     let json = serde_json::to_string(&Shown(item))?;
     // SAFETY: the serializer has written one JSON value, without white space around it.
