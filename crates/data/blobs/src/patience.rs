@@ -52,9 +52,12 @@ impl Laggards {
     /// Whether a step that lacks its quorum should wait once more.
     pub(crate) fn are_worth_another_wait(&mut self) -> bool {
         let meters = self.0.iter_mut().filter_map(|laggard| laggard.delivery.as_mut());
+        let mut has_any_progressed = false;
         // Every meter takes its look, so that none counts these bytes for a later wait.
-        meters.map(DeliveryMeter::has_progressed).filter(|has_progressed| *has_progressed).count()
-            > 0
+        for meter in meters {
+            has_any_progressed |= meter.has_progressed();
+        }
+        has_any_progressed
     }
 }
 

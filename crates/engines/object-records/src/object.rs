@@ -341,6 +341,11 @@ impl Object {
         (self.etag.parts == 0 && !self.replication.has_foreign_etag).then_some(self.etag.md5)
     }
 
+    /// Whether it is under SSE-C.
+    pub fn has_customer_key(&self) -> bool {
+        self.seal.as_ref().is_some_and(Seal::has_customer_key)
+    }
+
     fn from_wire(wire: Wire) -> Result<Self, Undecodable> {
         let wrong = Undecodable(Self::NAME);
         let checksum = checksum::Fields {

@@ -55,6 +55,11 @@ pub(super) struct Wire {
 }
 
 impl Seal {
+    /// Whether only the client's key opens it (SSE-C).
+    pub fn has_customer_key(&self) -> bool {
+        self.encryption == EncryptionInfo::Customer
+    }
+
     pub(super) fn to_wire(&self) -> Wire {
         let (id, wrapped) = (self.id.to_be_bytes().to_vec(), self.wrapped.clone());
         let wire = Wire { id, wrapped, ..Wire::default() };

@@ -6,17 +6,13 @@
 //! this waits for format 5.
 
 use object_records::object::{Body, Object};
-use object_records::seal::{EncryptionInfo, Seal};
+use object_records::seal::Seal;
 use object_records::upload::Upload;
 use types::limits;
 
 use crate::engine::Engine;
 use crate::model::DeclaredDigests;
 use crate::sealing::EncryptionRequest;
-
-fn has_customer_key(seal: Option<&Seal>) -> bool {
-    seal.is_some_and(|seal| seal.encryption == EncryptionInfo::Customer)
-}
 
 /// A client that sends `Content-MD5` still gets it as the ETag.
 fn is_md5_optional(len: u64, declared: &DeclaredDigests) -> bool {
@@ -30,7 +26,7 @@ pub(crate) fn copy_needs_md5(source: &Object, encryption: &EncryptionRequest) ->
         _ => source.md5().is_none(),
     };
     may_lack_md5
-        && has_customer_key(source.seal.as_ref())
+        && source.has_customer_key()
         && !matches!(encryption, EncryptionRequest::Customer(_))
 }
 
@@ -47,7 +43,7 @@ pub(crate) fn suits_put(
 
 /// The same for a part.
 pub(crate) fn suits_part(upload: &Upload, len: u64, declared: &DeclaredDigests) -> bool {
-    has_customer_key(upload.seal.as_ref())
+    upload.seal.as_ref().is_some_and(Seal::has_customer_key)
         && upload.checksum.is_some()
         && upload.replica.is_none()
         && is_md5_optional(len, declared)

@@ -7,7 +7,6 @@ use copy_verdict::CopyVerdict;
 use kv::Key;
 use object_records::bucket::{self, Bucket};
 use object_records::object::{self, Body, Object};
-use object_records::seal::EncryptionInfo;
 use object_records::version::{self, Version, VersionName};
 use object_records::{Home, Kind, Record as _, kind_range};
 use runtime::Urgency;
@@ -55,7 +54,7 @@ impl LostVersion {
 
     /// Whether only a client's key could seal its bytes again.
     pub fn needs_customer_key(&self) -> bool {
-        self.object.seal.as_ref().is_some_and(|seal| seal.encryption == EncryptionInfo::Customer)
+        self.object.has_customer_key()
     }
 }
 

@@ -12,7 +12,6 @@ use copy_verdict::{CopyDoubt, CopyVerdict, SearchScope};
 use kv::Key;
 use object_records::bucket::{self, Bucket};
 use object_records::object::Object;
-use object_records::seal::EncryptionInfo;
 use object_records::site::SiteMark;
 use object_records::version::VersionName;
 use object_records::{Home, Place, Record as _};
@@ -86,10 +85,8 @@ impl PairedBuckets {
                 |it: &Bucket| paired.contains(&it.flags.site.mark) && !it.flags.is_filling;
             unread.insert(record.filter(is_paired));
         }
-        let has_customer_key =
-            object.seal.as_ref().is_some_and(|seal| seal.encryption == EncryptionInfo::Customer);
         let record = self.0.get(&bucket_id).and_then(Option::as_ref);
-        let record = record.filter(|_| !object.snapshot.is_kept && !has_customer_key);
+        let record = record.filter(|_| !object.snapshot.is_kept && !object.has_customer_key());
         Ok(record.map(|record| UnreadableCopy {
             bucket: record.name.clone(),
             bucket_id,

@@ -6,10 +6,9 @@ use bucket_rules::{ChangeKind, ReplicationRule};
 use kv::{Direction, Key};
 use object_records::change::ReplicationNote;
 use object_records::name::{self, NameRecord};
-use object_records::object::Body;
+use object_records::object::{Body, Object};
 use object_records::reference::Target;
 use object_records::replica::ChangeCause;
-use object_records::seal::EncryptionInfo;
 use object_records::version::{Version, VersionName};
 use object_records::{Home, Place, Record as _};
 use tenancy::Authorized;
@@ -66,8 +65,7 @@ pub struct RemovedPage {
 impl ExportedVersion {
     /// Whether only a client's key opens its bytes.
     pub fn needs_customer_key(&self) -> bool {
-        let seal = self.version.object().and_then(|object| object.seal.as_ref());
-        seal.is_some_and(|seal| seal.encryption == EncryptionInfo::Customer)
+        self.version.object().is_some_and(Object::has_customer_key)
     }
 }
 

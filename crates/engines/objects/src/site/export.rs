@@ -13,7 +13,7 @@ use object_records::object::{Body, Object, PartSet};
 use object_records::part::Part;
 use object_records::reference::Target;
 use object_records::replica::{ChangeCause, ReplicationFacts};
-use object_records::seal::{EncryptionInfo, Seal};
+use object_records::seal::Seal;
 use object_records::setting::{self, BucketSetting};
 use object_records::version::{DeleteMarker, Version, VersionName};
 use object_records::{Home, Place, Record as _};
@@ -86,8 +86,7 @@ pub(super) fn followed_settings() -> impl Iterator<Item = BucketSetting> {
 }
 
 pub(crate) fn has_customer_key(version: &Version) -> bool {
-    let seal = version.object().and_then(|object| object.seal.as_ref());
-    seal.is_some_and(|seal| seal.encryption == EncryptionInfo::Customer)
+    version.object().is_some_and(Object::has_customer_key)
 }
 
 /// Whether both are one write of a client. Their metadata may differ.
