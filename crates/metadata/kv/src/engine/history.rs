@@ -2,10 +2,11 @@
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::Notify;
 use types::Revision;
 
 use crate::{Event, Key, KvError, Watcher};
@@ -39,62 +40,120 @@ struct Ring {
     /// All changes behind this revision are here.
     floor: Revision,
     newest: Revision,
+    is_closed: bool,
+    watchers: Vec<Weak<WatcherPlace>>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct Head {
-    newest: Revision,
-    closed: bool,
+/// Where one watcher stands.
+struct WatcherPlace {
+    prefix: Key,
+    /// It has got all events up to this revision. Changes only under the lock of the [`Ring`].
+    reached: AtomicU64,
+    bell: Notify,
 }
 
-/// The ring and the bell that wakes its watchers.
+impl WatcherPlace {
+    fn reached(&self) -> Revision {
+        Revision(self.reached.load(Ordering::Relaxed))
+    }
+
+    fn advance(&self, revision: Revision) {
+        self.reached.fetch_max(revision.0, Ordering::Relaxed);
+    }
+
+    fn events_in<'a>(&self, change: &'a Change) -> impl Iterator<Item = &'a Event> {
+        let prefix = self.prefix.as_bytes();
+        change.events.iter().filter(move |event| event.key.as_bytes().starts_with(prefix))
+    }
+}
+
+impl Ring {
+    fn watchers(&self) -> impl Iterator<Item = Arc<WatcherPlace>> {
+        self.watchers.iter().filter_map(Weak::upgrade)
+    }
+
+    fn wake_all(&self) {
+        self.watchers().for_each(|watcher| watcher.bell.notify_one());
+    }
+
+    /// The next events of `watcher`, which moves past them.
+    fn read(&self, watcher: &WatcherPlace) -> Result<Vec<Event>, KvError> {
+        let after = watcher.reached();
+        if after < self.floor {
+            return Err(KvError::Compacted(self.floor));
+        }
+        let mut found = Vec::new();
+        let first = self.changes.partition_point(|change| change.revision <= after);
+        for change in self.changes.iter().skip(first) {
+            found.extend(watcher.events_in(change).cloned());
+            if found.len() >= PAGE_EVENTS {
+                watcher.advance(change.revision);
+                return Ok(found);
+            }
+        }
+        watcher.advance(self.newest);
+        Ok(found)
+    }
+}
+
+/// The ring and its watchers.
 pub struct History {
     ring: Mutex<Ring>,
-    head: watch::Sender<Head>,
 }
 
 impl History {
     /// Empty, from `newest` on.
     pub fn new(newest: Revision) -> Arc<Self> {
-        let ring = Ring { changes: VecDeque::new(), events: 0, bytes: 0, floor: newest, newest };
-        let (head, _) = watch::channel(Head { newest, closed: false });
-        Arc::new(Self { ring: Mutex::new(ring), head })
+        let ring = Ring {
+            changes: VecDeque::new(),
+            events: 0,
+            bytes: 0,
+            floor: newest,
+            newest,
+            is_closed: false,
+            watchers: Vec::new(),
+        };
+        Arc::new(Self { ring: Mutex::new(ring) })
     }
 
     /// Adds changes, oldest first, and drops the oldest of all beyond the bounds.
     pub fn push(&self, changes: Vec<Change>) {
         let Some(newest) = changes.last().map(|change| change.revision) else { return };
-        {
-            let mut ring = self.ring.lock();
-            for change in changes {
-                // Batches without writes have nothing to show, and would not count towards the bounds.
-                if change.events.is_empty() {
-                    continue;
-                }
-                ring.events += change.events.len();
-                ring.bytes += change.bytes();
-                ring.changes.push_back(change);
+        let mut ring = self.ring.lock();
+        // Most commits concern no watcher. Its task would be woken just ahead of the commit's caller, and delay that.
+        for watcher in ring.watchers() {
+            let is_concerned = changes.iter().any(|it| watcher.events_in(it).next().is_some());
+            if is_concerned || watcher.reached() < ring.newest {
+                watcher.bell.notify_one();
+            } else {
+                watcher.advance(newest);
             }
-            while ring.events > HISTORY_EVENTS || ring.bytes > HISTORY_BYTES {
-                let Some(oldest) = ring.changes.pop_front() else { break };
-                ring.events -= oldest.events.len();
-                ring.bytes -= oldest.bytes();
-                ring.floor = oldest.revision;
-            }
-            ring.newest = newest;
         }
-        self.head.send_replace(Head { newest, closed: false });
+        for change in changes {
+            // Batches without writes have nothing to show, and would not count towards the bounds.
+            if change.events.is_empty() {
+                continue;
+            }
+            ring.events += change.events.len();
+            ring.bytes += change.bytes();
+            ring.changes.push_back(change);
+        }
+        while ring.events > HISTORY_EVENTS || ring.bytes > HISTORY_BYTES {
+            let Some(oldest) = ring.changes.pop_front() else { break };
+            ring.events -= oldest.events.len();
+            ring.bytes -= oldest.bytes();
+            ring.floor = oldest.revision;
+        }
+        ring.newest = newest;
     }
 
     /// Forgets all: the store was filled and now stands at `newest`. Watchers of before are told so.
     pub fn restart(&self, newest: Revision) {
-        {
-            let mut ring = self.ring.lock();
-            ring.changes.clear();
-            (ring.events, ring.bytes) = (0, 0);
-            (ring.floor, ring.newest) = (newest, newest);
-        }
-        self.head.send_replace(Head { newest, closed: false });
+        let mut ring = self.ring.lock();
+        ring.changes.clear();
+        (ring.events, ring.bytes) = (0, 0);
+        (ring.floor, ring.newest) = (newest, newest);
+        ring.wake_all();
     }
 
     /// The revision that it stands at.
@@ -104,7 +163,9 @@ impl History {
 
     /// Tells all watchers that no more will come.
     pub fn close(&self) {
-        self.head.send_modify(|head| head.closed = true);
+        let mut ring = self.ring.lock();
+        ring.is_closed = true;
+        ring.wake_all();
     }
 
     /// A watcher of what lies under `prefix` behind `after`.
@@ -113,49 +174,28 @@ impl History {
         prefix: &Key,
         after: Revision,
     ) -> Result<HistoryWatcher, KvError> {
-        let floor = self.ring.lock().floor;
-        if after < floor {
-            return Err(KvError::Compacted(floor));
-        }
-        Ok(HistoryWatcher {
-            history: self.clone(),
-            head: self.head.subscribe(),
-            prefix: prefix.clone(),
-            after,
-        })
-    }
-
-    /// Events under `prefix` behind `after`, and up to which revision that is all of them.
-    fn read(&self, prefix: &Key, after: Revision) -> Result<(Vec<Event>, Revision), KvError> {
-        let ring = self.ring.lock();
+        let mut ring = self.ring.lock();
         if after < ring.floor {
             return Err(KvError::Compacted(ring.floor));
         }
-        let mut found = Vec::new();
-        let first = ring.changes.partition_point(|change| change.revision <= after);
-        for change in ring.changes.iter().skip(first) {
-            let under = |event: &&Event| event.key.as_bytes().starts_with(prefix.as_bytes());
-            found.extend(change.events.iter().filter(under).cloned());
-            if found.len() >= PAGE_EVENTS {
-                return Ok((found, change.revision));
-            }
-        }
-        Ok((found, ring.newest.max(after)))
+        let reached = AtomicU64::new(after.0);
+        let place = Arc::new(WatcherPlace { prefix: prefix.clone(), reached, bell: Notify::new() });
+        ring.watchers.retain(|watcher| watcher.strong_count() > 0);
+        ring.watchers.push(Arc::downgrade(&place));
+        Ok(HistoryWatcher { history: self.clone(), place })
     }
 }
 
 /// See [`Watcher`].
 pub struct HistoryWatcher {
     history: Arc<History>,
-    head: watch::Receiver<Head>,
-    prefix: Key,
-    after: Revision,
+    place: Arc<WatcherPlace>,
 }
 
 impl HistoryWatcher {
     /// Up to which revision it has given all that there is.
     pub fn reached(&self) -> Revision {
-        self.after
+        self.place.reached()
     }
 }
 
@@ -163,25 +203,38 @@ impl HistoryWatcher {
 impl Watcher for HistoryWatcher {
     async fn next(&mut self) -> Result<ControlFlow<(), Vec<Event>>, KvError> {
         loop {
-            // What is marked as seen here is older than what is read below, so nothing is slept through.
-            let head = *self.head.borrow_and_update();
-            let (events, upto) = self.history.read(&self.prefix, self.after)?;
-            self.after = upto;
-            if !events.is_empty() {
-                return Ok(ControlFlow::Continue(events));
+            {
+                let ring = self.history.ring.lock();
+                let events = ring.read(&self.place)?;
+                if !events.is_empty() {
+                    return Ok(ControlFlow::Continue(events));
+                }
+                if ring.is_closed {
+                    return Ok(ControlFlow::Break(()));
+                }
             }
-            if head.closed || self.head.changed().await.is_err() {
-                return Ok(ControlFlow::Break(()));
-            }
+            // A bell that rang meanwhile is remembered.
+            self.place.bell.notified().await;
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::task::{Context, Poll, Wake, Waker};
+
     use bytes::Bytes;
 
     use super::*;
+
+    #[derive(Default)]
+    struct WakeCount(AtomicU64);
+
+    impl Wake for WakeCount {
+        fn wake(self: Arc<Self>) {
+            self.0.fetch_add(1, Ordering::Relaxed);
+        }
+    }
 
     fn change(revision: u64, path: &str, value_len: usize) -> Change {
         let event = Event {
@@ -211,5 +264,31 @@ mod tests {
         history.close();
         let mut late = history.watch(&prefix, Revision(26)).expect("is kept");
         assert!(matches!(late.next().await, Ok(ControlFlow::Break(()))));
+    }
+
+    #[test]
+    fn changes_of_other_keys_neither_wake_a_watcher_nor_leave_it_behind() {
+        let history = History::new(Revision(0));
+        let prefix = Key::control("/a").expect("a key");
+        let mut watcher = history.watch(&prefix, Revision(0)).expect("is kept");
+        let wakes = Arc::new(WakeCount::default());
+        let waker = Waker::from(wakes.clone());
+        let mut context = Context::from_waker(&waker);
+        let mut next = watcher.next();
+        assert!(next.as_mut().poll(&mut context).is_pending());
+        (1..=20).for_each(|n| history.push(vec![change(n, "/b", HISTORY_BYTES / 10)]));
+        assert_eq!(wakes.0.load(Ordering::Relaxed), 0);
+
+        history.push(vec![change(21, "/b", 1), change(22, "/a", 1)]);
+        assert_eq!(wakes.0.load(Ordering::Relaxed), 1);
+        // This one must not move it past the event that it has not read.
+        history.push(vec![change(23, "/b", 1)]);
+        let Poll::Ready(Ok(ControlFlow::Continue(events))) = next.as_mut().poll(&mut context)
+        else {
+            panic!("no events")
+        };
+        assert_eq!(events.iter().map(|event| event.revision).collect::<Vec<_>>(), [Revision(22)]);
+        drop(next);
+        assert_eq!(watcher.reached(), Revision(23));
     }
 }
