@@ -62,6 +62,9 @@ impl ReplicaContent {
 
     /// The same for the version whose removal `record` notes.
     pub fn matches_removed(&self, record: &NameRecord) -> Option<bool> {
+        if record.had_customer_key {
+            return Some(false);
+        }
         // Release 0.3 notes no stamp, and that of a delete marker has no ETag.
         let Some(etag) = record.stamp?.etag else { return Some(false) };
         let is_same = self.matches_etag(etag)?;

@@ -49,6 +49,8 @@ pub struct NameRecord {
     pub was_unreadable: bool,
     /// Set when the ETag of the stamp is not derived from the bytes. Release 0.4 never sets it.
     pub has_foreign_etag: bool,
+    /// Set when it was under SSE-C, so that no target has got it. Release 0.4 never sets it.
+    pub had_customer_key: bool,
 }
 
 impl NameRecord {
@@ -147,6 +149,8 @@ struct Wire {
     was_unreadable: bool,
     #[prost(bool, tag = "8")]
     has_foreign_etag: bool,
+    #[prost(bool, tag = "9")]
+    had_customer_key: bool,
 }
 
 impl Record for NameRecord {
@@ -162,6 +166,7 @@ impl Record for NameRecord {
             removed_elsewhere_at_ms: self.removed_elsewhere_at.map(|at| at.0),
             was_unreadable: self.was_unreadable,
             has_foreign_etag: self.has_foreign_etag,
+            had_customer_key: self.had_customer_key,
         };
         codec::seal(1, &wire)
     }
@@ -178,6 +183,7 @@ impl Record for NameRecord {
             removed_elsewhere_at: wire.removed_elsewhere_at_ms.map(UnixMillis),
             was_unreadable: wire.was_unreadable,
             has_foreign_etag: wire.has_foreign_etag,
+            had_customer_key: wire.had_customer_key,
         })
     }
 }
@@ -199,6 +205,7 @@ mod tests {
             removed_elsewhere_at: None,
             was_unreadable: false,
             has_foreign_etag: false,
+            had_customer_key: false,
         };
         let bytes = format!("010a140a10{:032x}10011210{:032x}18052001", 7, 9);
         golden(&record, &bytes);
@@ -206,9 +213,10 @@ mod tests {
             removed_elsewhere_at: Some(UnixMillis(4)),
             was_unreadable: true,
             has_foreign_etag: true,
+            had_customer_key: true,
             ..record
         };
-        golden(&dated, &format!("{bytes}300438014001"));
+        golden(&dated, &format!("{bytes}3004380140014801"));
         let key = key(Place { home: Home::of(BucketId::new(3)), key: "a" }, name);
         let expected = [&b"\x15\0\0\0\0\0\0\0\x03a\0\x01"[..], &[0; 15], &[7]].concat();
         assert_eq!(key.as_bytes()[key::HEAD_LEN - 1..], expected);
@@ -226,6 +234,7 @@ mod tests {
             removed_elsewhere_at: None,
             was_unreadable: false,
             has_foreign_etag: false,
+            had_customer_key: false,
         };
         golden(&record, &format!("010a0018052a22332f{}", "31".repeat(32)));
         let key = null_key(Place { home: Home::of(BucketId::new(3)), key: "a" }, stamp);

@@ -273,6 +273,7 @@ impl Ledger {
                 removed_elsewhere_at: None,
                 was_unreadable: false,
                 has_foreign_etag: false,
+                had_customer_key: false,
             };
             self.overwrite(name::key(place, name), record.encode());
         }
@@ -381,7 +382,8 @@ impl Ledger {
         let record =
             self.removal(name, Some(version.ordered_id()), Some(VersionStamp::of(version)));
         let has_foreign_etag = version.replication().has_foreign_etag;
-        self.write_removal(place, NameRecord { has_foreign_etag, ..record });
+        let had_customer_key = version.object().is_some_and(Object::has_customer_key);
+        self.write_removal(place, NameRecord { has_foreign_etag, had_customer_key, ..record });
     }
 
     fn removal(
@@ -398,6 +400,7 @@ impl Ledger {
             removed_elsewhere_at: self.removed_elsewhere_at,
             was_unreadable: self.was_unreadable,
             has_foreign_etag: false,
+            had_customer_key: false,
         }
     }
 
@@ -422,6 +425,7 @@ impl Ledger {
             removed_elsewhere_at: None,
             was_unreadable: false,
             has_foreign_etag: false,
+            had_customer_key: false,
         };
         self.put(name::expired_marker_key(place), record.encode());
     }

@@ -288,6 +288,7 @@ mod tests {
             removed_elsewhere_at: None,
             was_unreadable: false,
             has_foreign_etag: false,
+            had_customer_key: false,
         };
         let own = stored(&[ETAG, DATE]);
         for (ms, byte, is_meant) in [(5_400, 0x11, true), (6_000, 0x11, false), (5_400, 2, false)] {

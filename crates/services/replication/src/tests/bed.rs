@@ -153,6 +153,15 @@ impl Bed {
         Written { key: key.to_owned(), name: written.version.expect("a version") }
     }
 
+    /// Writes a version under SSE-C.
+    pub(super) async fn put_with_customer_key(&self, key: &str) -> Written {
+        let mut request = PutRequest::of_bytes(key.to_owned().into(), "text/plain");
+        let customer_key = CustomerKey::new(&[7; 32]).expect("256 bits");
+        request.options.encryption = EncryptionRequest::Customer(customer_key);
+        let written = self.engine.put_object(self.on(key).await, request).await.expect("a put");
+        Written { key: key.to_owned(), name: written.version.expect("a version") }
+    }
+
     /// Writes a version as `mirror` imports it, with an ETag that is not its MD5.
     pub(super) async fn put_with_foreign_etag(&self, key: &str) -> Written {
         let mut request = PutRequest::of_bytes(key.to_owned().into(), "text/plain");

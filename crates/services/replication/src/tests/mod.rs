@@ -198,6 +198,21 @@ async fn a_foreign_etag_does_not_prove_that_a_plain_target_has_no_last_copy() {
 }
 
 #[tokio::test]
+async fn the_removal_of_a_version_under_sse_c_leaves_a_plain_target_alone() {
+    let bed = Bed::new(TargetKind::S3, TargetLimits::default()).await;
+    let version = bed.put_with_customer_key("unsent").await;
+    // This ETag proves nothing, and the target refuses every DELETE.
+    let etag = objects::Etag { md5: [0x22; 16], parts: 2 };
+    let unrelated =
+        object_records::object::Object { etag, seal: None, ..bed.source(&version).await };
+    bed.target.keep("unsent", unrelated);
+    assert!(bed.remove(&version).await);
+    assert_eq!(bed.deliver(&version, TaskKind::Removed).await, DeliveryOutcome::Done);
+    bed.note_unreadable(&version).await;
+    assert_eq!(bed.deliver(&version, TaskKind::Removed).await, DeliveryOutcome::Done);
+}
+
+#[tokio::test]
 async fn the_walk_names_each_version_that_is_not_known_to_be_whole() {
     let bed = minio().await;
     let count = 2 * FeedTuning::SMALL.page_entries + 1;

@@ -267,6 +267,7 @@ mod tests {
             removed_elsewhere_at: None,
             was_unreadable: false,
             has_foreign_etag: false,
+            had_customer_key: false,
         };
         let of = |ms| removal_of(&record, Some(VersionStamp { date: UnixMillis(ms), etag: None }));
         assert_eq!(of(10), Some(ChangeCause::Lifecycle));
