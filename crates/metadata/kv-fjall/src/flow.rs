@@ -17,6 +17,8 @@ use parking_lot::{Condvar, Mutex};
 use runtime::off_the_runtime;
 
 use super::Slice;
+use super::journal::batch_len;
+use super::journal_zeroes::JournalZeroes;
 use super::merger::Merger;
 use super::room::Room;
 
@@ -54,6 +56,7 @@ pub(super) struct Flow {
     spaces: Vec<(Keyspace, u64)>,
     /// Keeps a rotation out of a batch that bypasses the journal, whose lock does that for the others.
     whole_batch: Mutex<()>,
+    zeroes: Mutex<JournalZeroes>,
     journals_max: usize,
     patience: Duration,
     pub(super) room: Arc<Room>,
@@ -75,14 +78,24 @@ impl Flow {
         spaces: Vec<(Keyspace, u64)>,
         room: Arc<Room>,
     ) -> std::io::Result<Self> {
-        let (merger, whole_batch) = (Merger::start(room.clone())?, Mutex::new(()));
-        let (journals_max, patience) = (JOURNALS_MAX, PATIENCE);
-        Ok(Self { merger, database, spaces, whole_batch, journals_max, patience, room })
+        Ok(Self {
+            merger: Merger::start(room.clone())?,
+            database,
+            spaces,
+            whole_batch: Mutex::new(()),
+            zeroes: Mutex::new(JournalZeroes::new(room.disk.clone(), room.dir.clone())),
+            journals_max: JOURNALS_MAX,
+            patience: PATIENCE,
+            room,
+        })
     }
 
     /// Writes a batch to the journal, syncs that, and then puts the batch into the memtables.
     pub(super) fn write_journaled(&self, changes: Vec<Change>) -> Result<(), fjall::Error> {
         self.check_merger()?;
+        // Held until the batch is written, so that no zeroes can land on it.
+        let mut zeroes = self.zeroes.lock();
+        zeroes.before_batch(batch_len(&changes));
         let mut batch = self.database.batch().durability(Some(PersistMode::SyncData));
         for Change { space, key, value } in changes {
             let (space, _) = &self.spaces[space];

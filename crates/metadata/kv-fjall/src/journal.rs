@@ -28,6 +28,7 @@ use kv::KvError;
 use runtime::disk::{Disk, File};
 use twox_hash::XxHash3_64;
 
+use super::flow::Change;
 use super::layout::{self, Stage};
 use super::record::damaged;
 use super::{Durability, IfAbsent};
@@ -51,8 +52,15 @@ pub(super) const VERSION_FILE: &str = "version";
 pub(crate) const KEYSPACES_DIR: &str = "keyspaces";
 
 /// Whether all of it is zero; most of a journal is.
-fn is_blank(bytes: &[u8]) -> bool {
+pub(super) fn is_blank(bytes: &[u8]) -> bool {
     bytes.chunks(BLANK.len()).all(|chunk| BLANK.starts_with(chunk))
+}
+
+/// The bytes that a batch of these changes takes in a journal.
+pub(super) fn batch_len(changes: &[Change]) -> usize {
+    let value_len = |change: &Change| change.value.as_ref().map_or(0, |value| value.len());
+    let items = changes.iter().map(|change| ITEM_HEAD_LEN + change.key.len() + value_len(change));
+    START_LEN + items.sum::<usize>() + END_LEN
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -256,7 +264,8 @@ fn are_failed_writes(file: &dyn File, range: Range<u64>, batch: &[u8]) -> io::Re
     Ok(explained == bytes.len())
 }
 
-fn journals(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
+/// The numbers and paths of the journals, the oldest first.
+pub(super) fn journals(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
     let mut found: Vec<(u64, PathBuf)> = Vec::new();
     for entry in disk.list(dir)? {
         let number = entry.name.strip_suffix(".jnl").and_then(|stem| stem.parse().ok());

@@ -10,6 +10,7 @@
 mod cache;
 mod flow;
 mod journal;
+mod journal_zeroes;
 mod layout;
 mod merger;
 mod next_merge;

@@ -47,8 +47,8 @@ pub(super) struct Room {
     /// Keyspaces, and the size at which the memtable of each is written out, in bytes.
     spaces: Vec<(Keyspace, u64)>,
     durability: Durability,
-    disk: Arc<dyn Disk>,
-    dir: PathBuf,
+    pub(super) disk: Arc<dyn Disk>,
+    pub(super) dir: PathBuf,
     /// What merges and deletes may need, in bytes, as of the last [`Self::measure`].
     merges: AtomicU64,
     /// The library's sequence number at the start of the last reclaim that was not put off.
