@@ -108,13 +108,17 @@ impl Network {
         self.change(&json!({ "host": host, "delay_ms": delay_ms, "loss": loss }));
     }
 
-    /// Limits what this host sends to the others, behind a queue of a tenth of a second.
+    /// Limits what this host sends to the others, behind a queue of a tenth of a second, and in packets of the usual size.
     ///
     /// # Panics
     /// When the kernel has no token bucket filter.
     pub fn narrow(&self, host: usize, megabits: u32) {
         let filter = format!("tbf rate {megabits}mbit burst 64kb latency 100ms");
-        let script = format!("tc -n {} qdisc add dev net0 root {filter}", self.namespace(host));
+        let inner = self.namespace(host);
+        // The queue would hold only five of the switch's large packets, and Linux ends a connection that finds no place there.
+        let script = format!(
+            "ip -n {inner} link set net0 mtu 1500 && tc -n {inner} qdisc add dev net0 root {filter}"
+        );
         assert!(run(&script), "`{script}` fails");
     }
 

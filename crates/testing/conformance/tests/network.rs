@@ -108,18 +108,26 @@ fn concurrent_uploads_over_a_narrow_line_are_stored_whole() {
     let clients = Scratch::new();
     let id = format!("--access-key-id={}", ROOT.access_key_id);
     let secret = format!("--secret-access-key={}", ROOT.secret_access_key);
-    let bench = |server: &Server, flag: &str| {
-        let target = ["bench", "s3", "--endpoint", server.s3(), &id, &secret, "--keep", flag];
-        let load = ["--op=get", "--size=4MiB", "--objects=4", "--concurrency=4", "--duration=1ms"];
-        undercroft(&clients, &[&target[..], &load, &["--prefix=narrow/"]].concat()).succeeded();
+    let bench = |server: &Server, load: &str| {
+        let mut words = vec!["bench", "s3", "--endpoint", server.s3(), &id, &secret];
+        words.extend(["--keep", "--duration=1ms"]);
+        words.extend(load.split(' '));
+        undercroft(&clients, &words).succeeded();
     };
+    let count = |name: &str, labels: &[&str]| {
+        metric(&get(server.admin(), "/metrics").expect("metrics").text(), name, labels)
+    };
+    // The load generator would repeat an upload that fails.
+    let uploads = || count("undercroft_api_requests_total", &["PutObject"]);
     server.finish_round("rebalance", Duration::from_secs(120));
     network.narrow(1, 8);
-    bench(&server, "--json");
-    let metrics = get(server.admin(), "/metrics").expect("metrics").text();
-    // The load generator would repeat an upload that fails.
-    let uploads = metric(&metrics, "undercroft_api_requests_total", &["PutObject"]);
-    assert_eq!(uploads, Some(4.0));
-    assert_eq!(metric(&metrics, "undercroft_degraded_writes_total", &[]), Some(0.0));
-    bench(&others[0].0, "--prepared");
+    let few = "--op=get --size=4MiB --objects=4 --concurrency=4 --prefix=few/";
+    bench(&server, few);
+    assert_eq!(uploads(), Some(4.0));
+    assert_eq!(count("undercroft_degraded_writes_total", &[]), Some(0.0));
+    bench(&others[0].0, &format!("{few} --prepared"));
+
+    // The first of so many may finish so early that it leaves a slow shard to the repair.
+    bench(&server, "--op=list --size=1MiB --objects=32 --concurrency=32 --prefix=many/");
+    assert_eq!(uploads(), Some(36.0));
 }
