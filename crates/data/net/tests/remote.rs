@@ -22,7 +22,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::{CipherSuite, ClientConfig, RootCertStore};
 use shards::{DRIVE_VERSION, Identity, Store, StoreOptions};
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt as _};
 use types::limits::FRAME_BYTES;
 use types::{BlobId, CopyId, DriveId, NodeId, SessionId};
 
@@ -521,6 +521,28 @@ async fn a_busy_narrow_line_carries_its_shards(way: Way) {
     }
     // Five are those of gRPC. Each further one would take a part of the line from Raft and gossip.
     assert!(line.connections() <= 9, "{} connections", line.connections());
+}
+
+#[tokio::test]
+async fn a_server_ends_a_handshake_that_stalls_before_or_after_its_first_message() {
+    let pair = Pair::new(Way::Direct);
+    let listener = pair.serve(Arc::new(Probe::new(Mode::Answers))).await;
+    let config = Arc::new(nobody(&pair, b"h2"));
+    let name = "node.invalid".try_into().expect("a name");
+    let mut client = rustls::ClientConnection::new(config, name).expect("a client");
+    let mut hello = Vec::new();
+    client.write_tls(&mut hello).expect("its first message");
+    let answer_to = async |sent: &[u8]| {
+        let mut tcp = tokio::net::TcpStream::connect(listener.address()).await.expect("connected");
+        tcp.write_all(sent).await.expect("sent");
+        let mut answer = Vec::new();
+        let ended = tcp.read_to_end(&mut answer);
+        let ended = runtime::timeout(&*clock(), Duration::from_secs(60), ended).await;
+        ended.expect("the server ends it").expect("in order")
+    };
+    let (before, after) = tokio::join!(answer_to(&[]), answer_to(&hello));
+    assert_eq!(before, 0);
+    assert!(after > 100, "{after} bytes are an alert, not the server's part of a handshake");
 }
 
 #[tokio::test]
