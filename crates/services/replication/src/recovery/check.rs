@@ -79,7 +79,7 @@ impl LinkSink {
     /// Advances `pass` by a page. After an error it has counted what was fetched, and stays at its position.
     pub(crate) async fn advance_check(&self, pass: &mut CheckPass) -> Result<(), LinkOutage> {
         match pass.stage.clone() {
-            CheckStage::Queued => *pass = pass.repeated(false),
+            CheckStage::Queued => *pass = pass.repeated(pass.has_left_versions()),
             CheckStage::Target(after) => {
                 let work = if pass.fetches { LaterWork::Fetch } else { LaterWork::Count };
                 self.check_target(after, pass, work).await?;

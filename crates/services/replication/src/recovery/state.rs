@@ -85,7 +85,7 @@ pub struct CheckPass {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum CheckStage {
-    /// It waits for the end of a resync, and then counts again.
+    /// It waits for the end of a resync, and then begins again.
     Queued,
     Target(ListingMark),
     Source(ListingMark),
@@ -143,6 +143,12 @@ impl CheckPass {
     /// Whether the sides differed at its end.
     pub(super) fn has_findings(&self) -> bool {
         self.later > self.fetched || self.missing + self.deleted + self.differing > 0
+    }
+
+    /// Whether it is a fetch that has left versions at the target. Its repetition must fetch too: `recover` may not have seen
+    /// this result yet, and would take a count without failures for a success.
+    pub(super) fn has_left_versions(&self) -> bool {
+        self.fetches && self.unfetched + self.too_old > 0
     }
 
     pub(super) fn counting(epoch: u64) -> Self {
@@ -204,7 +210,7 @@ impl LinkRecovery {
         }
     }
 
-    /// Has the differences of the last check counted again.
+    /// Has the last check repeated, if it has found differences.
     pub(crate) fn queue_check(&mut self) {
         if let Some(last) = self.check.as_mut().filter(|it| !it.is_running() && it.has_findings()) {
             last.stage = CheckStage::Queued;

@@ -29,7 +29,7 @@ use crate::{Replication, ReplicationTarget, TargetKind, TargetLimits, VersionDif
 pub(super) struct Bed {
     pub(super) engine: Engine,
     pub(super) target: Arc<MemoryTarget>,
-    sink: LinkSink,
+    pub(super) sink: LinkSink,
     gate: Gate,
 }
 

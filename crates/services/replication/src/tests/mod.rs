@@ -12,6 +12,7 @@ use types::UnixMillis;
 use self::bed::{Bed, Written};
 use self::target::{Quirk, is_locked};
 use crate::fault::SendRefusal;
+use crate::recovery::{CheckPass, LinkRecovery};
 use crate::store::{CopyPlace, SettingChange, TargetStore as _};
 use crate::task::TaskKind;
 use crate::{TargetKind, TargetLimits};
@@ -210,6 +211,28 @@ async fn the_removal_of_a_version_under_sse_c_leaves_a_plain_target_alone() {
     assert_eq!(bed.deliver(&version, TaskKind::Removed).await, DeliveryOutcome::Done);
     bed.note_unreadable(&version).await;
     assert_eq!(bed.deliver(&version, TaskKind::Removed).await, DeliveryOutcome::Done);
+}
+
+#[tokio::test]
+async fn a_check_repeats_as_a_fetch_only_while_that_has_left_versions_at_the_target() {
+    let bed = minio().await;
+    let repeats_as_fetch = async |fetches, unfetched, too_old| {
+        let mut last = CheckPass::default();
+        last.fetches = fetches;
+        last.unfetched = unfetched;
+        last.too_old = too_old;
+        last.missing = 1;
+        let mut recovery = LinkRecovery { check: Some(last), ..LinkRecovery::default() };
+        recovery.queue_check();
+        let mut pass = recovery.check.expect("a check");
+        bed.sink.advance_check(&mut pass).await.expect("no outage");
+        assert!(pass.is_running());
+        pass.fetches
+    };
+    assert!(repeats_as_fetch(true, 1, 0).await);
+    assert!(repeats_as_fetch(true, 0, 1).await);
+    assert!(!repeats_as_fetch(true, 0, 0).await);
+    assert!(!repeats_as_fetch(false, 0, 1).await);
 }
 
 #[tokio::test]

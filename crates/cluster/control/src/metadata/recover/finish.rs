@@ -341,10 +341,11 @@ async fn fetch_from_targets(
                 counted(refill.undecided, "version", "versions")
             ));
         }
-        if let Some(check) = &link.check {
-            let unfetched = unfetched_versions(check, doubtful);
-            recovered.obstacles.extend(unfetched.iter().map(|it| format!("{}: {it}", title(link))));
-        }
+        let left = match &link.check {
+            Some(check) => unfetched_versions(check, doubtful),
+            None => vec!["it was changed during the fetch, whose result is unknown".to_owned()],
+        };
+        recovered.obstacles.extend(left.iter().map(|it| format!("{}: {it}", title(link))));
     }
     Ok(recovered)
 }
