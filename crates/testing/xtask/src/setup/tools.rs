@@ -89,6 +89,8 @@ pub(super) const SOAK_ONLY: &str = "iceberg";
 
 /// The LDAP server, and those of its libraries that curl and Python do not bring. Installing it would start a service.
 const SLAPD: [&str; 3] = ["libltdl7", "libwrap0", "slapd"];
+/// The names of OpenLDAP's own library in several releases. The installed one may be too old for the newest server.
+const LIBLDAP: [&str; 2] = ["libldap-2.5-0", "libldap2"];
 
 const VERSION_FLAG: Probe = Probe::Argument("--version");
 
@@ -206,7 +208,7 @@ impl Tool {
                 "{POSTGRESQL}: with apt-get, as root; a temporary {POLICY} and `systemctl disable` keep its service off"
             ),
             Source::Unpacked { .. } => format!("{name}: from Debian, into {SERVERS}"),
-            Source::Slapd => format!("{}: from Debian, into {SERVERS}", SLAPD.join(" ")),
+            Source::Slapd => format!("libldap {}: from Debian, into {SERVERS}", SLAPD.join(" ")),
             Source::Python => format!("the clients of {REQUIREMENTS}: with pip, into .venv"),
             Source::Focus => format!("focus-validator: with micromamba and pip, into {SERVERS}"),
             Source::Conda { .. } | Source::CondaOnly(_) => {
@@ -255,6 +257,7 @@ impl Tool {
             Source::Postgres => install::install_postgresql(),
             Source::Unpacked { packages, .. } => install::unpack_package(root, self.name, packages),
             Source::Slapd => {
+                install::unpack_package(root, "libldap", &LIBLDAP)?;
                 SLAPD.iter().try_for_each(|name| install::unpack_package(root, name, &[name]))
             }
             Source::Python => install::python_environment(root),
