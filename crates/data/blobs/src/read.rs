@@ -39,6 +39,10 @@ const FIRST_BYTES: usize = 1 << 20;
 const CACHED_BYTES: usize = 512 << 10;
 /// The least bytes of a window that page caches serve through another thread or machine.
 const NEARBY_BYTES: usize = 1 << 20;
+/// The bytes of such a window while few are in flight. Each window costs calls and wakes, so these take less processor time.
+const UNCROWDED_BYTES: usize = 2 << 20;
+/// With more windows in flight, each gets a share of what this many would have.
+const UNCROWDED_WINDOWS: usize = 4;
 /// Such windows grow with the round trip, so that all together carry this many bytes a second.
 const NEARBY_BYTES_PER_SECOND: f64 = 800e6;
 /// Such windows in flight.
@@ -153,7 +157,9 @@ fn source_of(fetcher: &Fetcher, bytes: usize, fetches: &FetchCount) -> Source {
 /// the processors, and larger ones would then only cost memory.
 fn nearby_window_bytes(round_trip: Duration, windows: usize) -> usize {
     let line_bytes = (round_trip.as_secs_f64() * NEARBY_BYTES_PER_SECOND) as usize;
-    NEARBY_BYTES.max(line_bytes / windows.max(NEARBY_WINDOWS))
+    let for_line = line_bytes / windows.max(NEARBY_WINDOWS);
+    let for_calls = UNCROWDED_BYTES * UNCROWDED_WINDOWS / windows.max(UNCROWDED_WINDOWS);
+    NEARBY_BYTES.max(for_line).max(for_calls)
 }
 
 /// What to read.
@@ -462,7 +468,7 @@ mod tests {
     #[test]
     fn cached_windows_grow_with_the_round_trip_and_shrink_with_their_number() {
         let bytes = |ms, windows| nearby_window_bytes(Duration::from_millis(ms), windows);
-        assert_eq!(bytes(1, 0), NEARBY_BYTES);
+        assert_eq!([0, 4, 8, 100].map(|windows| bytes(1, windows) >> 20), [2, 2, 1, 1]);
         assert_eq!(bytes(125, 0), 50_000_000);
         assert_eq!(bytes(125, 20), 5_000_000);
         assert_eq!(bytes(40, 40), NEARBY_BYTES);
