@@ -15,6 +15,7 @@ mod counters;
 mod cpu_cap;
 mod disk;
 mod footprint;
+mod hot_functions;
 mod load;
 mod network;
 mod peers;
@@ -83,6 +84,7 @@ pub(crate) struct MeasureArgs {
     /// A flag for the servers of --binary, which otherwise have their default settings. Repeatable.
     #[arg(long = "server-flag", value_name = "FLAG", allow_hyphen_values = true)]
     #[arg(default_value_if("compare", "true", "--object-cache=0"))]
+    #[arg(default_value_if("hot_functions", "true", "--object-cache=0"))]
     server_flags: Vec<String>,
     /// Writes keys in ascending order instead of at random.
     #[arg(long)]
@@ -106,6 +108,7 @@ pub(crate) struct MeasureArgs {
     /// Measures only the rows of these setups. [default: all but cluster; dev with --sustained, --memory and --idle]
     #[arg(long, value_name = "SETUP", value_delimiter = ',', num_args = 1.., ignore_case = true)]
     #[arg(default_value_if("compare", "true", "1+0,cluster"))]
+    #[arg(default_value_if("hot_functions", "true", "1+0,cluster"))]
     setups: Vec<ServerSetup>,
     /// Runs of each server in each row; the table has their median.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
@@ -125,10 +128,12 @@ pub(crate) struct MeasureArgs {
     /// Objects that small GETs choose from; s5cmd copies a quarter as many small files.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
     #[arg(default_value_if("compare", "true", "2000"))]
+    #[arg(default_value_if("hot_functions", "true", "2000"))]
     small_objects: u64,
     /// Objects of 64 MiB that large GETs choose from; s5cmd copies a tenth as many large files, and at least four.
     #[arg(long, default_value_t = 40, value_parser = clap::value_parser!(u64).range(1..))]
     #[arg(default_value_if("compare", "true", "6"))]
+    #[arg(default_value_if("hot_functions", "true", "6"))]
     large_objects: u64,
     /// Drives of the setups dev and tls, and of --background, --neighbour and --usage.
     #[arg(long, default_value_t = 5)]
@@ -163,6 +168,9 @@ pub(crate) struct MeasureArgs {
     /// Instead of the table: the time of `undercroft usage` with this many buckets. Needs curl.
     #[arg(long, value_name = "BUCKETS", group = "instead", conflicts_with_all = ["against", "former", "rows", "setups"])]
     usage: Option<u32>,
+    /// Instead of the table: samples the servers, and rewrites the linker's list of hot functions. Needs root and perf.
+    #[arg(long, group = "instead", conflicts_with_all = ["against", "former", "rows", "setups"])]
+    hot_functions: bool,
     #[command(flatten)]
     fill: SustainedArgs,
     #[command(flatten)]
@@ -186,6 +194,7 @@ fn measure_servers(root: &Path, args: &MeasureArgs) -> anyhow::Result<()> {
     let sizes = DatasetSizes { listed, small: args.small_objects, large: args.large_objects };
     let rows = match args.compare {
         true => rows::comparison(&args.setups, sizes),
+        false if args.hot_functions => hot_functions::rows(sizes),
         false => rows::select(&args.rows, &args.setups, sizes),
     };
     if rows.is_empty() {
@@ -205,6 +214,8 @@ fn measure_servers(root: &Path, args: &MeasureArgs) -> anyhow::Result<()> {
     }
     if args.compare {
         comparison::measure(&plan, &rows, &root.join(&args.chart))?;
+    } else if args.hot_functions {
+        hot_functions::record(&plan, &rows, root)?;
     } else if !args.sustained.is_empty() {
         sustained::measure(&plan, &args.sustained)?;
     } else if !args.repair.is_empty() {

@@ -73,7 +73,7 @@ pub(super) struct DatasetSizes {
 #[derive(Clone, Copy)]
 pub(super) struct LoadSpec {
     /// The name for `--rows`.
-    name: &'static str,
+    pub(super) name: &'static str,
     title: &'static str,
     /// The arguments of `undercroft bench` without `--size`, or `s5cmd` and a direction. `{n}`, here
     /// and in the title, is the number of objects.

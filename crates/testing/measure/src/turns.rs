@@ -169,7 +169,11 @@ fn run_once(
 }
 
 /// Stores the row's dataset and fills the caches.
-fn prepare(plan: &MeasurePlan<'_>, row: &TableRow, server: &RunningServer) -> anyhow::Result<()> {
+pub(super) fn prepare(
+    plan: &MeasurePlan<'_>,
+    row: &TableRow,
+    server: &RunningServer,
+) -> anyhow::Result<()> {
     plan.bench(server, &row.fill_line())?;
     if row.load.unit == RateUnit::Bytes {
         server.dirs().try_for_each(disk::preload)?;
