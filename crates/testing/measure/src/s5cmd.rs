@@ -16,6 +16,8 @@ use super::{counters, disk};
 const PACKAGE: &str = "s5cmd==2.3.0";
 /// The bucket that the probe of a new server has made.
 const BUCKET: &str = "s3://undercroft-bench";
+/// The page cache gets files of this size before each download. Smaller ones were written through it.
+const PRELOADED_MIN_BYTES: u64 = 1 << 20;
 
 /// One copy of a directory of equal-sized files.
 #[derive(Clone, Copy)]
@@ -83,7 +85,6 @@ impl FileTransfer {
             self.write_files(&dir.join(&local))?;
             if !self.is_upload {
                 copy(s5cmd, server, &local, &stored)?;
-                server.dirs().try_for_each(disk::preload)?;
             }
             server.settle();
         }
@@ -91,6 +92,9 @@ impl FileTransfer {
             return copy(s5cmd, server, &local, &format!("{BUCKET}/{}/", random_hex(4)?));
         }
         std::fs::remove_dir_all(dir.join(&local))?;
+        if self.file_bytes >= PRELOADED_MIN_BYTES {
+            server.preload()?;
+        }
         let cost = copy(s5cmd, server, &format!("{stored}*"), &local)?;
         let sizes = dir.join(&local).read_dir()?.map(|entry| Ok(entry?.metadata()?.len()));
         let bytes = sizes.sum::<std::io::Result<u64>>()?;

@@ -150,6 +150,12 @@ impl RunningServer {
         self.dirs().map(|dir| Ok(disk::stored_bytes(dir)? as f64)).sum()
     }
 
+    /// Reads all files into the page cache. Each run needs that again, because a virtual machine may give idle pages back
+    /// to its host during the other servers' turns.
+    pub(super) fn preload(&self) -> anyhow::Result<()> {
+        self.dirs().try_for_each(disk::preload)
+    }
+
     /// Waits for the writeback and the background work of a run, so that the next run has the
     /// machine to itself.
     pub(super) fn settle(&self) {

@@ -161,23 +161,22 @@ fn run_once(
             let prepared =
                 if turn.prepared.insert(dataset) { prepare(plan, row, server) } else { Ok(()) };
             let line = format!("{} --duration {} --prepared", row.line, plan.args.duration);
-            prepared.and_then(|()| plan.bench(server, &line))
+            let is_large = row.load.unit == RateUnit::Bytes;
+            let cached = prepared.and_then(|()| if is_large { server.preload() } else { Ok(()) });
+            cached.and_then(|()| plan.bench(server, &line))
         }
     };
     server.settle();
     Some(report)
 }
 
-/// Stores the row's dataset and fills the caches.
+/// Stores the row's dataset and fills the server's own caches.
 pub(super) fn prepare(
     plan: &MeasurePlan<'_>,
     row: &TableRow,
     server: &RunningServer,
 ) -> anyhow::Result<()> {
     plan.bench(server, &row.fill_line())?;
-    if row.load.unit == RateUnit::Bytes {
-        server.dirs().try_for_each(disk::preload)?;
-    }
     // The machines of SeaweedFS learn of each other's objects later, and until then answer 404.
     let warm_up = format!("{} --duration {WARM_UP} --prepared", row.line);
     server.first().process.retry(|| plan.bench(server, &warm_up)?.ensure_no_errors())?;
