@@ -15,7 +15,7 @@ use runtime::Clock;
 /// The size of a huge page on x86-64, and on arm64 with pages of 4 KiB.
 pub(crate) const SLAB_BYTES: usize = 2 << 20;
 /// A slab that stays idle for one such period is unmapped. A new one may cost a compaction of memory, so short pauses keep it.
-const SWEEP_PERIOD: Duration = Duration::from_secs(10);
+const SWEEP_PERIOD: Duration = Duration::from_secs(2);
 
 /// The idle slabs of a process.
 pub(crate) struct SlabPool {
