@@ -2,6 +2,7 @@
 //!
 //! A small request runs about a thousand functions once each. Spread over the whole program, they lie on more pages than
 //! the processor keeps translations for. The script changes only their order, so an outdated line costs nothing but speed.
+#![allow(clippy::disallowed_methods, reason = "cargo passes its facts in variables")]
 
 use std::env;
 
