@@ -95,7 +95,7 @@ async fn windows_stay_small_until_a_read_meets_a_disk() {
     let cached = Faults { wait_at_read: true, is_cached: true, ..Faults::default() };
     bench.set_all(&cached);
     assert_same(&bench.read_all(&blob).await.expect("healthy drives"), &bytes);
-    assert_eq!(windows(&bench), [4; 24]);
+    assert_eq!(windows(&bench), [4, 8, 8, 8, 8, 8, 8, 8, 8, 8, 8, 8, 4]);
 
     let mut stream = bench.open(&blob, 0..blob.len).await.expect("healthy drives");
     bench.drives.set(blob.copies[2].drive, Faults { is_cached: false, ..cached.clone() });
@@ -105,7 +105,7 @@ async fn windows_stay_small_until_a_read_meets_a_disk() {
     // The kernel has read ahead.
     bench.set_all(&cached);
     collect(stream).await.expect("healthy drives");
-    assert_eq!(windows(&bench), [4, 4, 4, 64, 20]);
+    assert_eq!(windows(&bench), [4, 8, 8, 76]);
 }
 
 #[tokio::test]
@@ -120,5 +120,5 @@ async fn a_cached_read_with_decoding_circles_through_a_few_buffers() {
     }
     // Three windows, and the two frames that a stripe is decoded into.
     let buffers = bench.store.inner.frames.idle_buffers();
-    assert!(addresses.len() <= buffers && buffers <= 3 * 16 + 2, "{buffers}");
+    assert!(addresses.len() <= buffers && buffers <= 3 * 32 + 2, "{buffers}");
 }
