@@ -230,7 +230,7 @@ impl<'a> Input<'a> {
         let pairs = self.take(count.into())?;
         let number = Number::from_pairs(signum, magnitude, pairs).ok_or(DamagedItem)?;
         // Zeros at its end would be another way to write it.
-        if number.pairs().len() == pairs.len() { Ok(number) } else { Err(DamagedItem) }
+        if number.pair_count() == pairs.len() { Ok(number) } else { Err(DamagedItem) }
     }
 
     fn value(&mut self, levels: usize) -> Result<Value, DamagedItem> {

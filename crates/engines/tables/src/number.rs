@@ -92,9 +92,8 @@ impl Number {
 
     /// Its digits from the first significant one on, by twos: 10 to 99, the last one perhaps a multiple of ten.
     pub(crate) fn pairs(self) -> Vec<u8> {
-        let count = self.count();
-        let mut rest = if count % 2 == 1 { self.digits * 10 } else { self.digits };
-        let mut pairs = vec![0; count.div_ceil(2) as usize];
+        let mut rest = if self.count() % 2 == 1 { self.digits * 10 } else { self.digits };
+        let mut pairs = vec![0; self.pair_count()];
         for pair in pairs.iter_mut().rev() {
             *pair = (rest % 100) as u8;
             rest /= 100;
@@ -102,7 +101,12 @@ impl Number {
         pairs
     }
 
-    /// The number that has these.
+    /// The length of [`Self::pairs`].
+    pub(crate) fn pair_count(self) -> usize {
+        self.count().div_ceil(2) as usize
+    }
+
+    /// The number that has these pairs.
     pub(crate) fn from_pairs(signum: i8, magnitude: i64, pairs: &[u8]) -> Option<Self> {
         let append = |digits: u128, pair: &u8| {
             digits.checked_mul(100)?.checked_add(u128::from(*pair)).filter(|_| *pair < 100)

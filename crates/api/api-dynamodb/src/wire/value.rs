@@ -10,7 +10,7 @@ use bytes::Bytes;
 use serde::de::{Deserialize, Deserializer, Error as _, IgnoredAny, MapAccess, Visitor};
 use serde::ser::{Serialize, SerializeMap, Serializer};
 use serde_json::value::RawValue;
-use tables::value::{DEPTH_MAX, Item, Value, ValueError};
+use tables::value::{DEPTH_MAX, Item, Value, ValueError, item_size};
 use tables::{Number, NumberError};
 
 use crate::error::ApiError;
@@ -317,12 +317,39 @@ impl<'de> Visitor<'de> for RawVisitor {
 /// An item as replies have it, written as soon as it was read.
 pub(crate) type Text = serde_json::Result<Box<RawValue>>;
 
-/// The text of an item.
+/// About the bytes of JSON around an attribute's name and value.
+const ATTRIBUTE_SYNTAX_BYTES: usize = 16;
+
+/// The text of an item, as [`Shown`] gives it. It copies plain strings whole, where `serde_json` tests byte by byte.
 #[allow(unsafe_code, reason = "`to_raw_value` parses its own output, for each item of a Query")]
 pub(crate) fn text(item: &Item) -> Text {
-    let json = serde_json::to_string(&Shown(item))?;
-    // SAFETY: the serializer has written one JSON value, without white space around it.
+    let mut json = Vec::with_capacity(item_size(item) + item.len() * ATTRIBUTE_SYNTAX_BYTES);
+    json.push(b'{');
+    for (number, (name, value)) in item.iter().enumerate() {
+        if number > 0 {
+            json.push(b',');
+        }
+        serde_json::to_writer(&mut json, name)?;
+        json.push(b':');
+        match value {
+            Value::String(text) if !needs_escapes(text) => {
+                json.extend_from_slice(br#"{"S":""#);
+                json.extend_from_slice(text.as_bytes());
+                json.extend_from_slice(br#""}"#);
+            }
+            _ => serde_json::to_writer(&mut json, &Shown(value))?,
+        }
+    }
+    json.push(b'}');
+    let json = String::from_utf8(json).map_err(serde_json::Error::custom)?;
+    // SAFETY: this is one JSON object, without white space around it.
     Ok(unsafe { RawValue::from_string_unchecked(json) })
+}
+
+/// Whether JSON must escape a character of `text`. Without an early exit, the compiler tests many bytes at once.
+fn needs_escapes(text: &str) -> bool {
+    let is_escaped = |byte: u8| (byte < b' ') | (byte == b'"') | (byte == b'\\');
+    text.bytes().fold(false, |found, byte| found | is_escaped(byte))
 }
 
 /// A value or an item, as replies have it.
@@ -380,6 +407,21 @@ mod tests {
         );
         let item = read(text).expect("it is fine");
         assert_eq!(serde_json::to_string(&Shown(&item)).expect("JSON"), text);
+        assert_eq!(super::text(&item).expect("JSON").get(), text);
+        assert_eq!(super::text(&Item::new()).expect("JSON").get(), "{}");
+    }
+
+    #[test]
+    fn the_text_of_an_item_escapes_what_the_library_escapes() {
+        for character in ('\0'..='\u{ff}').chain(['\u{2028}', '😀']) {
+            for before in [0, 1, 15, 16, 31, 32, 69, 70] {
+                let string =
+                    format!("{}{character}{}", "x".repeat(before), "y".repeat(70 - before));
+                let item = Item::from_iter([(string.clone(), Value::String(string))]);
+                let expected = serde_json::to_string(&Shown(&item)).expect("JSON");
+                assert_eq!(text(&item).expect("JSON").get(), expected);
+            }
+        }
     }
 
     #[test]
