@@ -97,6 +97,7 @@ async fn windows_stay_small_until_a_read_meets_a_disk() {
     assert_same(&bench.read_all(&blob).await.expect("healthy drives"), &bytes);
     assert_eq!(windows(&bench), [4, 8, 8, 8, 8, 8, 8, 8, 8, 8, 8, 8, 4]);
 
+    let blob = bench.write(&pattern(48 * MIB)).await.expect("healthy drives");
     let mut stream = bench.open(&blob, 0..blob.len).await.expect("healthy drives");
     bench.drives.set(blob.copies[2].drive, Faults { is_cached: false, ..cached.clone() });
     for _ in 0..17 {
@@ -105,7 +106,7 @@ async fn windows_stay_small_until_a_read_meets_a_disk() {
     // The kernel has read ahead.
     bench.set_all(&cached);
     collect(stream).await.expect("healthy drives");
-    assert_eq!(windows(&bench), [4, 8, 8, 76]);
+    assert_eq!(windows(&bench), [4, 8, 8, 64, 64, 44]);
 }
 
 #[tokio::test]
