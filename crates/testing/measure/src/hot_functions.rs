@@ -73,6 +73,7 @@ fn sample(
     let mut line = format!("{} --duration {}", row.line, plan.args.duration);
     if row.load.dataset.is_some() {
         turns::prepare(plan, row, server)?;
+        turns::preload(row, server)?;
         line += " --prepared";
     }
     let samples = server.first().process.dir.join("samples");

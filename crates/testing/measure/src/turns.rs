@@ -161,9 +161,7 @@ fn run_once(
             let prepared =
                 if turn.prepared.insert(dataset) { prepare(plan, row, server) } else { Ok(()) };
             let line = format!("{} --duration {} --prepared", row.line, plan.args.duration);
-            let is_large = row.load.unit == RateUnit::Bytes;
-            let cached = prepared.and_then(|()| if is_large { server.preload() } else { Ok(()) });
-            cached.and_then(|()| plan.bench(server, &line))
+            prepared.and_then(|()| preload(row, server)).and_then(|()| plan.bench(server, &line))
         }
     };
     server.settle();
@@ -182,6 +180,11 @@ pub(super) fn prepare(
     server.first().process.retry(|| plan.bench(server, &warm_up)?.ensure_no_errors())?;
     server.settle();
     Ok(())
+}
+
+/// Loads the row's objects into the page cache if they are large. Small ones were written through it.
+pub(super) fn preload(row: &TableRow, server: &RunningServer) -> anyhow::Result<()> {
+    if row.load.unit == RateUnit::Bytes { server.preload() } else { Ok(()) }
 }
 
 /// Keeps the schedule and shows it on standard error: one changing line on a terminal, else a line
