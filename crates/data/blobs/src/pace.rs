@@ -51,8 +51,8 @@ pub(crate) enum Source {
     /// The page cache answered at once.
     #[default]
     Memory,
-    /// Page caches answered, through another thread or a machine nearby. Windows of this many bytes keep that path busy.
-    Caches { window_bytes: usize },
+    /// Page caches answered, through another thread or a machine nearby. So many windows of this size keep that path busy.
+    Caches { window_bytes: usize, windows: usize },
     /// A read waited for a disk, here or nearby.
     Drives,
     /// The drives lie behind a line with a long round trip.

@@ -37,16 +37,14 @@ use crate::spans;
 const FIRST_BYTES: usize = 1 << 20;
 /// About how many bytes later windows have while no read has waited.
 const CACHED_BYTES: usize = 512 << 10;
-/// The least bytes of a window that page caches serve through another thread or machine.
-const NEARBY_BYTES: usize = 1 << 20;
-/// The bytes of such a window while few are in flight. Each window costs calls and wakes, so these take less processor time.
-const UNCROWDED_BYTES: usize = 2 << 20;
-/// With more windows in flight, each gets a share of what this many would have.
-const UNCROWDED_WINDOWS: usize = 4;
+/// The least bytes of a window that page caches serve through another thread or machine. Each window costs calls and wakes.
+const NEARBY_BYTES: usize = 2 << 20;
 /// Such windows grow with the round trip, so that all together carry this many bytes a second.
 const NEARBY_BYTES_PER_SECOND: f64 = 800e6;
-/// Such windows in flight.
+/// Such windows that a reader has in flight.
 const NEARBY_WINDOWS: usize = 2;
+/// With more windows in flight in the process, each reader has one: a second would only cost memory and connections.
+const UNCROWDED_WINDOWS: usize = 4;
 /// The largest window reads 4 MiB of each shard: a spinning disk then transfers for longer than it seeks.
 const WINDOW_MAX_STRIPES: usize = 64;
 /// The same limit for wide geometries.
@@ -112,7 +110,7 @@ fn max_stripes(stripe_bytes: usize) -> usize {
 fn windows_in_flight(source: Source) -> usize {
     match source {
         Source::Memory => 0,
-        Source::Caches { .. } => NEARBY_WINDOWS,
+        Source::Caches { windows, .. } => windows,
         Source::Drives => 1,
         Source::SlowLine => SLOW_LINE_WINDOWS,
     }
@@ -122,7 +120,7 @@ fn windows_in_flight(source: Source) -> usize {
 /// processor's cache before it is sent.
 fn at_most_needed(source: Source, bytes: usize) -> usize {
     match source {
-        Source::Caches { window_bytes } => bytes.min(window_bytes),
+        Source::Caches { window_bytes, .. } => bytes.min(window_bytes),
         Source::Memory | Source::Drives | Source::SlowLine => bytes,
     }
 }
@@ -145,7 +143,7 @@ fn source_of(fetcher: &Fetcher, bytes: usize, fetches: &FetchCount) -> Source {
     // The round trip does not matter to a small body, and may take a probe to find out.
     let round_trip = if bytes >= CACHED_BYTES { fetcher.round_trip() } else { Duration::ZERO };
     if !fetcher.has_met_device() {
-        Source::Caches { window_bytes: nearby_window_bytes(round_trip, fetches.windows()) }
+        cached_source(round_trip, fetches.windows())
     } else if round_trip >= SLOW_ROUND_TRIP {
         Source::SlowLine
     } else {
@@ -153,13 +151,14 @@ fn source_of(fetcher: &Fetcher, bytes: usize, fetches: &FetchCount) -> Source {
     }
 }
 
-/// All `windows` in flight fill the line together. Many of them also lengthen the measured round trip, because they queue at
+/// All windows `in_flight` fill the line together. Many of them also lengthen the measured round trip, because they queue at
 /// the processors, and larger ones would then only cost memory.
-fn nearby_window_bytes(round_trip: Duration, windows: usize) -> usize {
+fn cached_source(round_trip: Duration, in_flight: usize) -> Source {
     let line_bytes = (round_trip.as_secs_f64() * NEARBY_BYTES_PER_SECOND) as usize;
-    let for_line = line_bytes / windows.max(NEARBY_WINDOWS);
-    let for_calls = UNCROWDED_BYTES * UNCROWDED_WINDOWS / windows.max(UNCROWDED_WINDOWS);
-    NEARBY_BYTES.max(for_line).max(for_calls)
+    Source::Caches {
+        window_bytes: NEARBY_BYTES.max(line_bytes / in_flight.max(NEARBY_WINDOWS)),
+        windows: if in_flight > UNCROWDED_WINDOWS { 1 } else { NEARBY_WINDOWS },
+    }
 }
 
 /// What to read.
@@ -466,11 +465,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cached_windows_grow_with_the_round_trip_and_shrink_with_their_number() {
-        let bytes = |ms, windows| nearby_window_bytes(Duration::from_millis(ms), windows);
-        assert_eq!([0, 4, 8, 100].map(|windows| bytes(1, windows) >> 20), [2, 2, 1, 1]);
-        assert_eq!(bytes(125, 0), 50_000_000);
-        assert_eq!(bytes(125, 20), 5_000_000);
-        assert_eq!(bytes(40, 40), NEARBY_BYTES);
+    fn cached_windows_grow_with_the_round_trip_and_a_crowd_has_one_for_each_reader() {
+        let source = |ms, in_flight| cached_source(Duration::from_millis(ms), in_flight);
+        let cached = |window_bytes, windows| Source::Caches { window_bytes, windows };
+        assert_eq!([0, 4].map(|in_flight| source(1, in_flight)), [cached(2 << 20, 2); 2]);
+        assert_eq!([5, 100].map(|in_flight| source(1, in_flight)), [cached(2 << 20, 1); 2]);
+        assert_eq!(source(125, 0), cached(50_000_000, 2));
+        assert_eq!(source(125, 20), cached(5_000_000, 1));
+        assert_eq!(source(40, 40), cached(2 << 20, 1));
     }
 }
